@@ -189,9 +189,14 @@ class LogEvent implements EventView<string, unknown, unknown> {
   get payload(): unknown {
     const batch = this.#intact()
     const known = this.#payload
-    if (known === UNREAD) this.#read(batch, known)
-    else if (known instanceof PayloadCheck) this.#readChecked(batch, known)
-    else {
+    if (known === UNREAD || known instanceof PayloadCheck) {
+      const check = known === UNREAD ? undefined : known
+      if (check?.refusal !== undefined) throw check.refusal
+      const { upcast } = batch
+      this.#payload = this.#decodePayload(batch, batch.encoding(this.#row))
+      if (upcast !== undefined) this.#upcast(upcast, known)
+      if (check !== undefined) this.#examine(check)
+    } else {
       // Another attempt may have decrypted it. For an erased key, that may or may not have been before the erasure.
       const key = batch.keyOf(this.#row)
       if (key !== undefined && key !== WITHHELD) noteUse(key.isErased ? 'anybody' : key)
@@ -199,22 +204,14 @@ class LogEvent implements EventView<string, unknown, unknown> {
     return this.#payload
   }
 
-  /** `unread` is what stands for the payload if it cannot be read. */
-  #read(batch: EventBatch, unread: unknown): void {
-    const { upcast } = batch
-    this.#payload = this.#decodePayload(batch, batch.encoding(this.#row))
-    if (upcast !== undefined) this.#upcast(upcast, unread)
-  }
-
-  #readChecked(batch: EventBatch, check: PayloadCheck): void {
-    if (check.refusal !== undefined) throw check.refusal
-    this.#read(batch, check)
+  #examine(check: PayloadCheck): void {
     const refusal = check.examine(this as RecordedEvent, this.#payload)
     if (refusal === undefined) return
     this.#payload = new PayloadCheck(check.examine, refusal)
     throw refusal
   }
 
+  /** `unread` is what stands for the payload if `upcast` throws. */
   #upcast(upcast: Upcast, unread: unknown): void {
     const stored = this.#payload
     if (stored === undefined && this.erased) return
