@@ -193,6 +193,7 @@ export type {
   TraceBase,
   TransferOptions,
   Transferred,
+  UnreadableState,
   Upcast,
   UpToOptions,
   UpToTarget,
