@@ -92,7 +92,9 @@ async function expectSound(service: Service, releases: Release[]) {
 
   const timers = withFact('released').sort((a, b) => a.payload.hold - b.payload.hold)
   expect(timers.map(({ payload }) => payload.hold)).toEqual(holds.map(({ position }) => position))
-  const shortestWaitMs = Math.min(...timers.map(({ timeMs }, n) => timeMs - holds[n].timeMs))
+  const shortestWaitMs = Math.min(
+    ...timers.map(({ payload }, n) => payload.firedAt - holds[n].timeMs),
+  )
   expect(shortestWaitMs).toBeGreaterThanOrEqual(FIRST.holdMs - 1)
 
   const mails = withFact('confirmed').map(({ entity }) => entity)

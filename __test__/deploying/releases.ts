@@ -8,6 +8,8 @@ export const FIRST = {
   /** The facts that its fold, timers and table count as taking seats. */
   takingFacts: ['held'],
   appendedFacts: ['held'],
+  /** Whether its payloads have a `channel`, which its schema then requires. */
+  hasChannel: false,
   foldRevision: 1,
   holdMs: 100,
   order: 'entity',
@@ -30,6 +32,7 @@ const phoneInTheClear = release({ personal: { ...personal, except: ['phone'] } }
 export const CHANGES: Record<string, Release[]> = {
   'a new fact': [FIRST, readsBlocked, writesBlocked, readsBlocked],
   'a renamed field': [FIRST, readsQuantity, WRITES_QUANTITY, readsQuantity],
+  'a new required field': [FIRST, release({ hasChannel: true }), FIRST],
   'a changed fold': [FIRST, release({ foldRevision: 2 }), FIRST],
   'a changed due': [FIRST, release({ holdMs: 150 }), FIRST],
   'a changed order': [FIRST, release({ order: 'none' }), FIRST],

@@ -9,27 +9,29 @@ import { projectInto } from 'tetralog/sql'
 import * as z from 'zod'
 
 const { place, release, seatsPerShow } = JSON.parse(process.argv[2])
-const { field, otherField, takingFacts, personal } = release
-
-const warnings = new Set()
-process.removeAllListeners('warning').on('warning', ({ code }) => warnings.add(code))
+const { field, otherField, takingFacts, personal, hasChannel } = release
 
 const schemas = {
-  held: z.object({ [field]: z.number().int().positive() }),
+  held: z.object({
+    [field]: z.number().int().positive(),
+    ...(hasChannel && { channel: z.string() }),
+  }),
   blocked: z.object({ [field]: z.number().int().positive() }),
-  released: z.object({ hold: z.number(), count: z.number() }),
+  released: z.object({ hold: z.number(), count: z.number(), firedAt: z.number() }),
   confirmed: z.undefined(),
   registered: z.object({ email: z.string(), phone: z.string() }),
 }
 
-const upcast = ({ payload }) =>
-  payload?.[otherField] === undefined ? undefined : { [field]: payload[otherField] }
+function upcast({ fact, payload }) {
+  if (hasChannel && fact === 'held') return { channel: 'unknown', ...payload }
+  return payload?.[otherField] === undefined ? undefined : { [field]: payload[otherField] }
+}
 
 const vault = personal && (await Store.open(place.vault, { shared: true }))
 const options = {
   schemas,
   onMissingField: 'fail',
-  ...(otherField && { upcast }),
+  ...((otherField || hasChannel) && { upcast }),
   ...(personal && { encryption: { keys: place.key, vault, personal: { registered: personal } } }),
 }
 
@@ -65,7 +67,11 @@ const expiry = await store.consume(
   'expiry',
   { fact: takingFacts },
   ({ entity, position, payload }, { append }) =>
-    append({ entity, fact: 'released', payload: { hold: position, count: payload[field] } }),
+    append({
+      entity,
+      fact: 'released',
+      payload: { hold: position, count: payload[field], firedAt: Date.now() },
+    }),
   { due: { afterMs: release.holdMs } },
 )
 const mailer = await store.consume(
@@ -100,7 +106,7 @@ const errors = new Set()
 async function sell() {
   const wanted = randomInt(1, 4)
   const fact = release.appendedFacts[randomInt(release.appendedFacts.length)]
-  const event = { fact, payload: { [field]: wanted } }
+  const event = { fact, payload: { [field]: wanted, ...(hasChannel && { channel: 'web' }) } }
   // Comparing in this direction sells without limit if a misread event has made the number NaN.
   const decide = (state) => (wanted > freeIn(state) ? undefined : event)
   const { receipt } = await store.execute(show, `show:${randomInt(2)}`, decide, {
@@ -140,7 +146,7 @@ async function stopSelling() {
   await Promise.all(callers)
 }
 
-const status = () => ({ ...counts, errors: [...errors], warnings: [...warnings] })
+const status = () => ({ ...counts, errors: [...errors] })
 
 const requests = {
   status,
@@ -155,12 +161,12 @@ const requests = {
     }
     await table.upTo()
     const log = (await store.query().toArray()).map(
-      ({ position, entity, fact, payload, occurredAt }) => ({
+      ({ position, entity, fact, payload, recordedAt }) => ({
         position,
         entity,
         fact,
         payload,
-        timeMs: occurredAt.getTime(),
+        timeMs: recordedAt.getTime(),
       }),
     )
     const { rows } = await pool.query('SELECT * FROM holds ORDER BY position::int')
