@@ -782,7 +782,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     const filters = filter === undefined ? EVERYTHING : checkFilters(filter, 'filter')
     const window = queryWindow(options)
     session.refuseIfClosed()
-    return new LogQuery<E>(session, filters, window, session.personal)
+    return new LogQuery<E>(session, filters, window, true)
   }
 
   /** The secondary indexes, which speed up filters on `payload`, `metadata` and `id`. */

@@ -18,6 +18,18 @@ export async function encryptingStore(options: StoreOptions = {}) {
   return { store: await open(), vault, path, open }
 }
 
+/** Returns a function that opens one store again and again. Without a declaration, it has no keys. */
+export async function releases() {
+  const [path, vault] = [temporaryFolder(), await memoryVault()]
+  let store: Store | undefined
+  return async (personal?: object, more: object = {}) => {
+    await store?.close()
+    const encryption = personal && { keys, vault, personal }
+    store = await openStore(path, { durability: 'none', encryption, ...more } as never)
+    return store
+  }
+}
+
 /** An event whose whole payload is encrypted. */
 export const secretOf = (
   subject: string,

@@ -19,7 +19,7 @@ import {
   registered,
 } from '../helpers/encryption.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { bearer, served } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
@@ -62,19 +62,86 @@ test("a client's declaration applies to the server's program, its other clients 
 test.each([
   ['encrypted', { except: ['total'] }],
   ['renamed', { except: ['total', 'town'], formerly: { town: 'city' } }],
-])('a running subscription warns once its field is %s', async (_, declared) => {
+])('a running subscription ends once its field is %s', async (_, declared) => {
   const store = await memoryStore()
   const { url, token } = await store.serve({ port: 0 })
-  const subscriptions = ['city', 'city', 'total', 'closed'].map((field) =>
-    store.subscribe({ fact: 'shipped', payload: { [field]: 'x' } }),
+  const [city, total] = ['city', 'total'].map((field) =>
+    store
+      .subscribe({ fact: 'shipped', payload: { [field]: 'x' } })
+      [Symbol.asyncIterator]()
+      .next(),
   )
-  await subscriptions.pop()?.close()
+  const ended = expect(city).rejects.toThrow(/would miss events.*'city'/)
   const options = { token, ...(await declaring({ shipped: { subject: 'entity', ...declared } })) }
-  const warnings = await warningsOf('TETRALOG_FIELD_ENCRYPTED', async () =>
-    (await Store.connect(url, options)).close(),
-  )
-  expect(warnings).toEqual([expect.stringContaining("the field 'city'")])
-  for (const one of subscriptions) await one.close()
+  await using client = await Store.connect(url, options)
+  await ended
+  await client.append({ entity: 'e', fact: 'shipped', payload: { total: 'x' } })
+  expect((await total)?.value).toMatchObject({ position: 0 })
+})
+
+describe('a new release encrypts a field that the old one filters on', () => {
+  const OLD = { shipped: { subject: 'entity', except: ['city'] } }
+  const match = { fact: 'shipped', payload: { city: 'Hull' } }
+  const event = { entity: 'e', ...match }
+  const MISSES = /(may|would) miss|never match/
+
+  async function releases() {
+    const [store, vault] = [await memoryStore(), await memoryVault()]
+    const { url, token } = await store.serve({ port: 0 })
+    const connect = (personal: object) =>
+      Store.connect(url, { token, encryption: { keys, vault, personal: personal as never } })
+    return { store, url, token, connect }
+  }
+
+  test('its readers stop before they pass an event, and its conditions are refused', async () => {
+    allowWarnings(
+      'TETRALOG_DECLARATION',
+      'TETRALOG_CONSUMER_STOPPED',
+      'TETRALOG_PROJECTION_STOPPED',
+    )
+    const { store, url, token, connect } = await releases()
+    await using old = await connect(OLD)
+    await old.append(event)
+    const consumer = await old.consume('handler', match, () => {})
+    const view = old.project({ initial: () => 0, apply: (count) => count + 1 }, match)
+    await store.consumers.create('pull', match)
+    await Promise.all([consumer.upTo(), view.upTo()])
+    const stopped = expect(consumer.stopped).rejects.toThrow(MISSES)
+
+    await using next = await connect({ shipped: { subject: 'entity' } })
+    await next.append(event)
+    await stopped
+    await expect(view.upTo(1)).rejects.toThrow(MISSES)
+    await expect(store.consumers.receive('pull')).rejects.toThrow(MISSES)
+    await expect(old.append(event, { unless: { match, after: 0 } })).rejects.toThrow(MISSES)
+    const response = await fetch(`${url}/events`, {
+      method: 'POST',
+      headers: bearer(token),
+      body: JSON.stringify({
+        events: [{ entity: 'e', fact: 'other' }],
+        unless: { match, after: 0 },
+      }),
+    })
+    expect(await response.text()).toMatch(MISSES)
+
+    const seen: number[] = []
+    const again = await next.consume('handler', { fact: 'shipped' }, ({ position }) => {
+      seen.push(position)
+    })
+    await again.upTo()
+    expect(seen).toEqual([1])
+  })
+
+  test('the restart of a release that does not know a new clear field stops nobody', async () => {
+    const { store, connect } = await releases()
+    await (await connect({ shipped: { subject: 'entity' } })).close()
+    await using next = await connect(OLD)
+    await store.consumers.create('pull', match)
+    await (await connect({ shipped: { subject: 'entity' } })).close()
+    await next.append(event)
+    expect(await store.query(match).count()).toBe(1)
+    expect(await store.consumers.receive('pull', { waitMs: 60_000 })).toHaveLength(1)
+  })
 })
 
 test('a node that leaves its cluster keeps its declaration and its vault', async () => {

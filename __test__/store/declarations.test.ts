@@ -3,23 +3,12 @@ import { randomUUID } from 'node:crypto'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import * as z from 'zod'
 import type { Store } from '../../index.js'
+import { RULE_DRY_RUN } from '../../src/features/deletion/calls.js'
 import { READ_ENCRYPTED_RANGES } from '../../src/features/encryption/declaration-calls.js'
 import { contextOf } from '../../src/store.js'
-import { keys, memoryVault } from '../helpers/encryption.js'
+import { releases } from '../helpers/encryption.js'
 import { openStore, positions, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
-
-/** Returns a function that opens one store again and again. Without a declaration, it has no keys. */
-async function releases() {
-  const [path, vault] = [temporaryFolder(), await memoryVault()]
-  let store: Store | undefined
-  return async (personal?: object, more: object = {}) => {
-    await store?.close()
-    const encryption = personal && { keys, vault, personal }
-    store = await openStore(path, { durability: 'none', encryption, ...more } as never)
-    return store
-  }
-}
 
 const fact = 'placed'
 const subject = 'payload.customer'
@@ -102,7 +91,7 @@ describe('a process that does not declare a fact', () => {
     await store.stopEncrypting(fact)
     await store.append(order('a'))
     const count = () => store.query({ fact, payload: { phone: '555' } }).count()
-    expect(await warningsOf('TETRALOG_FIELD_ENCRYPTED', count)).toHaveLength(1)
+    expect(await count()).toBe(1)
     expect(await (await open({})).erase('a')).toEqual({ keys: 0 })
     allowWarnings('TETRALOG_STILL_READABLE')
     expect(await (await open(STRICT)).erase('a')).toMatchObject({ readable: 1 })
@@ -293,16 +282,14 @@ describe('a renamed field', () => {
     const older = await open(LOOSE)
     await older.append(order('a'))
     await older.retention.set({ name: 'rule', match, maxAgeMs: 3_600_000 })
-    const rename = async () => {
-      const newer = await open({
-        placed: { subject, except: ['customer', 'tel'], formerly: { tel: 'phone' } },
-      })
-      await newer.append(order('a', { tel: '555' }))
-      await expect(newer.redact('order:a', { members: ['tel'] })).rejects.toThrow(/list both names/)
-    }
-    expect((await warningsOf('TETRALOG_DECLARATION', rename))[0]).toMatch(
-      /the retention rule 'rule'/,
-    )
+    const newer = await open({
+      placed: { subject, except: ['customer', 'tel'], formerly: { tel: 'phone' } },
+    })
+    await newer.append(order('a', { tel: '555' }))
+    await expect(newer.redact('order:a', { members: ['tel'] })).rejects.toThrow(/list both names/)
+    // This is the rule as the older release has saved it.
+    const rule = { name: 'rule', match: [{ ...match, fact: [fact] }], maxCount: 1 }
+    expect(await contextOf(newer, 'test').writer.call(RULE_DRY_RUN, rule as never)).toBe(1)
     expect(await (await open(LOOSE)).query(match).count()).toBe(2)
   })
 
@@ -358,7 +345,7 @@ test('a condition may name a date that its schema parses', async () => {
   })
 })
 
-test('leaving an encrypted field clear warns at the start and in later filters, but a new field does not', async () => {
+test('leaving an encrypted field clear warns at the start and refuses later filters, but a new field does not', async () => {
   const open = await releases()
   await (await open(STRICT)).append(order('a'))
   const wider = { placed: { subject, except: ['customer', 'phone', 'total'] } }
@@ -367,10 +354,9 @@ test('leaving an encrypted field clear warns at the start and in later filters, 
   ])
   for (const personal of [wider, undefined]) {
     const store = await open(personal)
-    const warningsFor = (payload: Record<string, string>) =>
-      warningsOf('TETRALOG_FIELD_ENCRYPTED', () => store.query({ fact, payload }).count())
-    expect(await warningsFor({ total: '1' })).toEqual([])
-    expect(await warningsFor({ phone: '555' })).toHaveLength(1)
+    const count = (payload: Record<string, string>) => store.query({ fact, payload }).count()
+    expect(await count({ total: '1' })).toBe(0)
+    await expect(count({ phone: '555' })).rejects.toThrow(/may miss 'placed' events/)
   }
 })
 

@@ -17,7 +17,7 @@ import {
   withEmail,
 } from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const TAKEN = { code: 'ERR_CONDITION_FAILED' }
@@ -288,6 +288,8 @@ describe('a search that could be wrong is refused', () => {
     'while an older event without entries is there, which is %s',
     { tags: 'slow' },
     async (_, more, remove) => {
+      // The encrypted event also hides a field that the declaration leaves clear.
+      allowWarnings('TETRALOG_DECLARATION')
       const { store: first, open, undeclared } = await declaringStore()
       const many = (prefix: string) =>
         Array.from({ length: 3000 }, (_, nth) => registered(prefix, `${prefix}${nth}`))

@@ -100,3 +100,43 @@ describe.runIf(isBuilt('c4ead1f1'))('beside the release c4ead1f1', () => {
     await expect(wrong.append(secretOf('b'))).rejects.toMatchObject({ reason: 'vault' })
   })
 })
+
+describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
+  test('a changed declaration survives a rollback to it, and its events are accounted for', async () => {
+    allowWarnings('TETRALOG_DECLARATION', 'TETRALOG_STILL_READABLE')
+    const folder = temporaryFolder()
+    const older = { shipped: { subject: 'entity' } }
+    const newer = { shipped: { subject: 'payload.customer', except: ['city'] } }
+    const event = { entity: 'order', fact: 'shipped', payload: { customer: 'c', city: 'Hull' } }
+    const inThis = async (facts: object, work: (store: Store) => Promise<unknown>) => {
+      await using vault = await openStore(join(folder, 'vault'))
+      const encryption = { keys, vault, personal: facts }
+      await using store = await openStore(join(folder, 'store'), { encryption } as never)
+      return await work(store)
+    }
+    await inThis(older, (store) => store.append(event))
+    await inThis({}, (store) => store.stopEncrypting('shipped'))
+    await inThis(newer, (store) => store.append(event))
+
+    const program = `
+      const { Store } = await import(${JSON.stringify(pathToFileURL(join(folderOf('fc519dbe'), 'dist/index.js')))})
+      const vault = await Store.open(${JSON.stringify(join(folder, 'vault'))})
+      const encryption = { keys: '${keys}', vault, personal: ${JSON.stringify(older)} }
+      const store = await Store.open(${JSON.stringify(join(folder, 'store'))}, { encryption })
+      await store.append(${JSON.stringify(event)})
+      await store.close()
+      await vault.close()`
+    await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])
+
+    await inThis({}, async (store) => {
+      await store.append(event)
+      const subjects = (await store.all().toArray()).map(({ subject }) => subject)
+      expect(subjects).toEqual(['order', 'c', 'order', 'c'])
+      const match = { fact: 'shipped', payload: { city: 'Hull' } }
+      await expect(store.append([], { unless: { match } })).rejects.toThrow(/may miss/)
+      expect(await store.erase('c')).toMatchObject({
+        readableEvents: [{ position: 0 }, { position: 1, members: ['city'] }, { position: 2 }],
+      })
+    })
+  })
+})

@@ -26,8 +26,10 @@ import { refusePlaintext } from '../../log/append/personal-admission.js'
 import type { Slot } from '../../log/call-order.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
+import { refuseMissed } from '../../log/read/encrypted-fields.js'
 import { type CheckedFilter, checkStrings, checkTagList } from '../../log/read/filter.js'
 import { refuseRoundedNumbers } from '../../log/read/json-match.js'
+import type { MixedField } from '../../log/read/mixed-fields.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
@@ -124,7 +126,8 @@ async function hide(
   }
   const given =
     entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
-  const filters = session.personal?.blind(given, 'match') ?? given
+  const mixed: MixedField[] = []
+  const filters = session.personal?.blind(given, 'match', mixed) ?? given
   session.declarations?.onFilters?.(filters)
   refuseRoundedNumbers(filters, 'match')
   const packing = queue.pack(
@@ -141,6 +144,7 @@ async function hide(
     parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
   const resolve = async (asOf: number | undefined) => {
     const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
+    await refuseMissed(session, mixed, window)
     return withEntitiesOfIds(session, await withoutSearches(session, filters, window), window)
   }
   const remove = async (

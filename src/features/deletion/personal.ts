@@ -25,7 +25,7 @@ export async function withoutSearches(
   const { personal } = session
   const searches = filters.filter((filter) => personal?.hasSearch([filter]))
   if (searches.length === 0) return filters
-  const found = new LogQuery(session, searches, { ...window, decrypt: false }, personal)
+  const found = new LogQuery(session, searches, { ...window, decrypt: false }, true)
   const idsByEntity = new Map<string, string[]>()
   for await (const { entity, id } of found)
     if (idsByEntity.get(entity)?.push(id) === undefined) idsByEntity.set(entity, [id])
@@ -49,7 +49,7 @@ export async function checkRedaction(
   if (personal === undefined || members === null || members.includes(ENVELOPE_MEMBER)) return
   if (members.length === 0 && tags !== true && !tags?.some(isIndexTag)) return
   const isLost = (tag: string) => isIndexTag(tag) && (tags === true || tags?.includes(tag))
-  for await (const event of new LogQuery(session, filters, window, personal)) {
+  for await (const event of new LogQuery(session, filters, window, true)) {
     const { position, subject, erased, fact } = event
     const declared = personal.facts.get(fact)
     if (declared?.formerly !== undefined) refuseOtherNames(event, declared, members)

@@ -139,7 +139,9 @@ export class RetentionRules {
   }
 
   #search({ match, ageOf, ...limits }: CheckedRule): Promise<NativeExpiry> {
-    return this.#session.addon.expire(querySpec(match, {}, undefined), {
+    // A field may have been renamed since the rule was set.
+    const filters = this.#session.personal?.withOtherNames(match, 'rule.match') ?? match
+    return this.#session.addon.expire(querySpec(filters, {}, undefined), {
       ...limits,
       byClock: ageOf === 'clock',
     })

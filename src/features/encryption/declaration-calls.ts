@@ -8,6 +8,8 @@ export interface DeclareRequest {
   readonly facts: Readonly<Record<string, DeclaredFact>>
   /** Fields in `except` that stored events have encrypted. */
   readonly encrypted?: readonly FactField[]
+  /** Whether the caller has looked for those fields in all events. Earlier releases read only the newest. */
+  readonly isChecked?: boolean
 }
 
 export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {
@@ -23,6 +25,7 @@ export const STOP_ENCRYPTING: CallDeclaration<string, void> = {
   name: 'stopEncrypting',
   action: 'stopEncrypting()',
   right: 'admin',
+  lasts: 'long',
   writes: 'once',
   decides: true,
 }

@@ -15,6 +15,8 @@ import type { WriterContext } from '../../log/context.js'
 import { appendAsWriter } from '../../log/own-append.js'
 import type { DeclarationHistory } from '../../log/read/declaration-history.js'
 import { checkDeclarations } from '../../log/read/declarations.js'
+import { checkStrings } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
 import type { DeclareRequest } from './declaration-calls.js'
@@ -22,7 +24,7 @@ import { EncryptedRangesRecord } from './encrypted-ranges.js'
 
 /** The addon looks for this name too, in `first_declaration()`. */
 export const DECLARATION = 'personal'
-const ARGUMENT = 'options.encryption.personal'
+export const ARGUMENT = 'options.encryption.personal'
 /** Every client receives the history when it connects. */
 const MAX_BYTES = 1 << 20
 
@@ -74,11 +76,12 @@ export class DeclarationRecord {
     })
   }
 
-  async declare({ facts: given, encrypted = [] }: DeclareRequest): Promise<void> {
+  async declare({ facts: given, encrypted = [], isChecked }: DeclareRequest): Promise<void> {
     if (!Array.isArray(encrypted)) throw invalidArgument('encrypted', 'must be an array')
+    for (const one of encrypted) checkStrings(one, 'encrypted')
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
     await this.#change(
-      (history) => history.declaring(facts, encrypted),
+      (history) => history.declaring(facts, isChecked === true).withEncrypted(encrypted),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
     if (context.info.isNode) return
@@ -87,15 +90,23 @@ export class DeclarationRecord {
     if (context.queue.size === 0) await enforcing
   }
 
-  end(fact: string, effect: Effect): Promise<void> {
+  async end(fact: string, effect: Effect): Promise<void> {
+    const hasEnvelopes = !this.#history.facts.includes(fact) || (await this.#hasEnvelopes(fact))
     const ending = (history: DeclarationHistory): DeclarationHistory => {
-      if (history.facts.includes(fact)) return history.ending(fact)
+      if (history.facts.includes(fact)) return history.ending(fact, hasEnvelopes)
       const problem = `is ${describe(fact)}, which was never declared as personal`
       throw invalidArgument('fact', problem, suggest(fact, history.facts))
     }
     return this.#change(ending, (values, fencingTokens) =>
       effect.commit(values, undefined, fencingTokens),
     )
+  }
+
+  async #hasEnvelopes(fact: string): Promise<boolean> {
+    const window = { backwards: true, decrypt: false }
+    const events = new LogQuery(this.#context().session, [{ fact: [fact] }], window)
+    for await (const { subject } of events) if (subject !== undefined) return true
+    return false
   }
 
   #change(

@@ -8,7 +8,12 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FactField } from '../../log/read/declaration-history.js'
 import { DECLARE_PERSONAL, STOP_ENCRYPTING } from './declaration-calls.js'
-import { CODE, warnOfNewerVersions, warnOfSavedFilters } from './declaration-warnings.js'
+import {
+  CODE,
+  refuseOutdatedRules,
+  warnOfConsumers,
+  warnOfNewerVersions,
+} from './declaration-warnings.js'
 import { checkLoosening } from './loosening.js'
 
 /**
@@ -23,6 +28,7 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   } = store
   const { own } = declarations
   warnOfNewerVersions(store)
+  recordContestedFields(store)
   if (own.size === 0 || !store.maySaveState || store.info.readOnly) return
   const text =
     'The store has not recorded its declaration of personal data, so other processes may store plaintext. It will try again:'
@@ -36,10 +42,13 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     const { history } = declarations
     try {
       if (history.declaring(own) === history) return Number.POSITIVE_INFINITY
+      await refuseOutdatedRules(store)
       encrypted ??= await checkLoosening(store)
-      await writer.call(DECLARE_PERSONAL, { facts: Object.fromEntries(own), encrypted })
-      // The declaration is recorded, even if the rules or consumers cannot be read.
-      await warnOfSavedFilters(store).catch(() => {})
+      const facts = Object.fromEntries(own)
+      await writer.call(DECLARE_PERSONAL, { facts, encrypted, isChecked: true })
+      encrypted = undefined
+      // The declaration is recorded, even if the consumers cannot be read.
+      await warnOfConsumers(store).catch(() => {})
     } catch (error) {
       if (session.closed) task.stop()
       else if (!isUnknownCall(error)) throw error
@@ -52,10 +61,28 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     return Number.POSITIVE_INFINITY
   }
   const pauseMs = await record().catch((error: unknown) =>
-    hasCode(error, 'ERR_LIMIT_EXCEEDED') ? Promise.reject(error) : task.failed(error),
+    hasCode(error, 'ERR_LIMIT_EXCEEDED') || hasCode(error, 'ERR_INVALID_ARGUMENT')
+      ? Promise.reject(error)
+      : task.failed(error),
   )
   declarations.watch(() => declarations.history.includes(own) || task.wake())
   void task.run(record, pauseMs)
+}
+
+/** Tells the store when this process encrypts a field that a newer version leaves clear, so that its filters are refused. */
+function recordContestedFields({ queue, writer, maySaveState }: StoreContext): void {
+  if (!maySaveState) return
+  const sent = new Set<string>()
+  queue.declarations.onContested = (found) => {
+    const key = found.join('\0')
+    if (sent.has(key)) return
+    sent.add(key)
+    // The caller is in the middle of packing an append. If this fails, the next such event tries again.
+    void Promise.resolve()
+      .then(() => writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] }))
+      .catch(() => {})
+      .then(() => sent.delete(key))
+  }
 }
 
 export async function stopEncrypting(

@@ -7,9 +7,10 @@ import { warn } from '../../base/warnings.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
+import type { PersonalData } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
-import { allSubjectPaths, namedSubject } from '../../log/read/subjects.js'
+import { allSubjectPaths, declaredSubjects, namedSubject } from '../../log/read/subjects.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Erased, ReadableEvent, RecordedEvent } from '../../types/index.js'
 import { deletionReading } from '../deletion/deletions.js'
@@ -47,6 +48,11 @@ export async function reportReadable(
   }
   for (const subject of search.found) onFound(subject)
   const { count, events } = search
+  if (search.ofFormerSubject.size > 0)
+    warn(
+      'TETRALOG_STILL_READABLE',
+      'erase() has destroyed the keys, but readable events name its subjects at the path of an earlier declaration.',
+    )
   if (count === 0) return search.needsCompaction ? { needsCompaction: true } : {}
   events.sort((one, other) => one.position - other.position)
   const named = events
@@ -64,6 +70,8 @@ class ReadableSearch {
   needsCompaction = false
   readonly events: ReadableEvent[] = []
   readonly found = new Set<string>()
+  /** Readable events that name a subject only at a former path. They belong to somebody else now, so they are not listed. */
+  readonly ofFormerSubject = new Set<RecordedEvent>()
   readonly #store: StoreContext
   readonly #subjects: ReadonlySet<string>
 
@@ -86,18 +94,18 @@ class ReadableSearch {
     for (const [fact, stored] of personal.facts) {
       const own = personal.own.get(fact)
       const protection = protectionOf(fact, own ? personal.history.tightened(fact, own) : stored)
-      const ranges = gapsBetween(await this.#encryptedRanges(protection), head)
+      const { present, former } = declaredSubjects(personal, fact)
+      // A recorded range says nothing about the paths of other subjects.
+      const hasOneSubject = present.length + former.length === 1
+      const ranges = gapsBetween(hasOneSubject ? await this.#encryptedRanges(protection) : [], head)
       if (ranges.length === 0) continue
-      const unprotected = await this.#searchFact(
-        protection,
-        allSubjectPaths(personal, fact),
-        ranges,
-      )
+      const unprotected = await this.#searchFact(personal, protection, ranges)
       hidden ??= isLimited ? [] : await this.#hiddenRanges()
       this.needsCompaction ||= overlap(hidden, ranges)
       refuseOtherLog()
       if (
         !unprotected ||
+        !hasOneSubject ||
         !maySaveState ||
         native.deletionEpoch !== deletionEpoch ||
         native.expiries !== expiries
@@ -111,17 +119,19 @@ class ReadableSearch {
 
   /** Returns the ranges with anybody's unprotected events, unless it has read only the subjects' own streams. */
   async #searchFact(
+    personal: PersonalData,
     protection: Protection,
-    paths: readonly (readonly string[])[],
     ranges: readonly Range[],
   ): Promise<Range[] | undefined> {
+    const paths = allSubjectPaths(personal, protection.fact)
+    const { present, former } = declaredSubjects(personal, protection.fact)
     const isByEntity = this.#subjects.size <= ENTITIES && paths.every(([part]) => part === 'entity')
     const filter = {
       fact: [protection.fact],
       ...(isByEntity && { entity: Array.from(this.#subjects, (exact) => ({ exact })) }),
     }
     // An envelope that is sealed for another subject may name the declared one only inside.
-    const decrypt = protection.subject[0] === 'payload'
+    const decrypt = [...present, ...former].flat().some(([part]) => part === 'payload')
     const unprotected: [number, number][] = []
     for (const [after, asOf] of ranges) {
       for await (const event of new LogQuery(this.#store.session, [filter], {
@@ -130,18 +140,23 @@ class ReadableSearch {
         decrypt,
       })) {
         const { position, subject } = event
-        const [fields, named] = [exposedFields(event, protection), namedSubject(event, paths)]
+        const fields = exposedFields(event, protection)
+        const named = present.flatMap((one) => namedSubject(event, one) ?? [])
+        if (named.length === 0) named.push(...[namedSubject(event, paths) ?? []].flat())
+        const namedBefore = former.flatMap((one) => namedSubject(event, one) ?? [])
+        const isForOther = (one: string) => subject !== undefined && one !== subject
         const hasOtherKey =
-          subject !== undefined &&
-          (named ?? subject) !== subject &&
-          !(await this.#isErased(subject))
+          (named.some(isForOther) || this.#isAmong(namedBefore.filter(isForOther))) &&
+          !(await this.#isErased(subject as string))
         if (fields?.length === 0 && !hasOtherKey) continue
         const last = unprotected.at(-1)
         if (last !== undefined && position - last[1] < NEAR) last[1] = position
         else unprotected.push([position - 1, position])
-        if (!this.#isAmong([named, subject])) continue
-        for (const one of [named, subject]) if (one !== undefined) this.found.add(one)
-        this.#add(event, fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields)
+        const owners = [...named, subject]
+        if (this.#isAmong(owners)) {
+          for (const one of owners) if (one !== undefined) this.found.add(one)
+          this.#add(event, fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields)
+        } else if (this.#isAmong(namedBefore)) this.ofFormerSubject.add(event)
       }
     }
     return isByEntity ? undefined : unprotected

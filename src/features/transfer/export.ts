@@ -33,9 +33,10 @@ export async function exportEvents(
   const window = { asOf: head, decrypt: false, ...(signal && { signal }) }
   const query = new LogQuery(
     session,
-    personal?.blind(filters, 'options.match') ?? filters,
+    // The query checks mixed fields itself.
+    personal?.blind(filters, 'options.match', []) ?? filters,
     window,
-    personal,
+    true,
   )
   const skipped = new SkippedEvents('The export')
   const otherFacts = new Set<string>()

@@ -162,7 +162,9 @@ export class EnvelopePacker {
     const kind = this.#readType(plain.contentType, payload, writer)
     const needsFields = declared ? namesFields(declared) : option?.except !== undefined
     const isJson = kindOf(this.#contentType) === PAYLOAD_KIND.json
-    const wantsFields = isJson && (needsFields || this.conditions.asksForFields)
+    const wantsFields =
+      isJson &&
+      (needsFields || this.conditions.asksForFields || this.#declarations.contested.has(plain.fact))
     const json = wantsFields ? writer.objectText(payload, kind) : undefined
     if (needsFields && json === undefined) {
       const owner = declared ? `the declaration of '${plain.fact}'` : 'encrypt.except'
@@ -213,6 +215,9 @@ export class EnvelopePacker {
         refuseMistypedNames(declared[list], listed, fields, argument, true)
       }
     }
+    for (const name of this.#declarations.contested.get(plain.fact) ?? [])
+      if (this.#fields?.some((field) => field.name === name))
+        this.#declarations.onContested?.([plain.fact, name])
     this.#except = except.length === 0 ? undefined : except
     const { index } = this.#declarations.personal as PersonalData
     this.#indexTags = indexTagsOf(declared, fields, index, event)

@@ -14,15 +14,18 @@ import {
 interface FactHistory {
   /** In the order of their first use. */
   readonly versions: readonly DeclaredFact[]
-  /** The index of the version that was declared last, or `ENDED`. */
+  /** The index of the version that was declared last. It is negative after `stopEncrypting()`. */
   readonly current: number
-  /** Fields that were found encrypted in stored events when a version added them to `except`. */
+  /** The number of versions that were in use only before the last `stopEncrypting()`. */
+  readonly retired?: number
+  /** Fields that stored events have encrypted, although a later version leaves them clear. */
   readonly encrypted?: readonly string[]
 }
 
 export type FactField = readonly [fact: string, field: string]
 
 const ENDED = -1
+const ENDED_WITHOUT_ENVELOPES = -2
 /** Older versions of a fact are forgotten. */
 const MAX_VERSIONS = 64
 
@@ -69,8 +72,25 @@ export class DeclarationHistory {
     return this.#facts.get(fact)?.versions ?? []
   }
 
-  wasEncrypted(fact: string, field: string): boolean {
-    return this.#facts.get(fact)?.encrypted?.includes(field) === true
+  /** The versions that `stopEncrypting()` has not retired, oldest first. */
+  activeVersionsOf(fact: string): readonly DeclaredFact[] {
+    const { versions = [], current = ENDED, retired = 0 } = this.#facts.get(fact) ?? {}
+    return current < 0 ? [] : versions.slice(Math.min(retired, current))
+  }
+
+  /** The version that was declared last, and all newer ones. There are several after a rollback. */
+  latestVersionsOf(fact: string): readonly DeclaredFact[] {
+    const { versions = [], current = ENDED } = this.#facts.get(fact) ?? {}
+    return current < 0 ? [] : versions.slice(current)
+  }
+
+  mayHaveEnvelopes(fact: string): boolean {
+    return this.#facts.get(fact)?.current !== ENDED_WITHOUT_ENVELOPES
+  }
+
+  /** The fields that stored events have encrypted, although a later version leaves them clear. */
+  encryptedFieldsOf(fact: string): readonly string[] {
+    return this.#facts.get(fact)?.encrypted ?? []
   }
 
   /** Whether every one of these declarations is a version of its fact. */
@@ -84,33 +104,43 @@ export class DeclarationHistory {
     )
   }
 
-  /** Returns the history after a process has declared these facts, or this one if that changes nothing. */
-  declaring(declarations: Declarations, found: readonly FactField[] = []): DeclarationHistory {
-    const fields = new Set(Array.from(found, (one) => stringifyJson(one)))
+  /**
+   * Returns the history after a process has declared these facts, or this one if that changes nothing. `isChecked` says that
+   * the process has read all events of those that were ended, so that `withEncrypted()` will get all their encrypted fields.
+   */
+  declaring(declarations: Declarations, isChecked = false): DeclarationHistory {
     return this.#with(
       [...declarations].map(([fact, declared]) => {
         const [known, current] = [this.versionsOf(fact), this.#indexOf(fact, declared)]
-        if (current >= 0 && this.inForce.has(fact)) return [fact, { versions: known, current }]
+        if (current >= 0 && this.inForce.has(fact)) return [fact, { current }]
         // After `stopEncrypting()`, even a known version counts as the newest. That is the way back from a mistake.
-        const versions = [...known.filter((_, nth) => nth !== current), declared].slice(
-          -MAX_VERSIONS,
-        )
-        const encrypted = declared.except.filter(
-          (field) => fields.has(stringifyJson([fact, field])) || this.wasEncrypted(fact, field),
-        )
-        return [
-          fact,
-          { versions, current: versions.length - 1, ...(encrypted.length > 0 && { encrypted }) },
-        ]
+        const all = [...known.filter((_, nth) => nth !== current), declared]
+        const versions = all.slice(-MAX_VERSIONS)
+        const next = { versions, current: versions.length - 1 }
+        if (isChecked && known.length > 0 && !this.inForce.has(fact))
+          return [fact, { ...next, retired: next.current, encrypted: [] }]
+        const { retired } = this.#facts.get(fact) ?? {}
+        const forgotten = all.length - versions.length
+        return [fact, { ...next, ...(retired && { retired: retired - forgotten }) }]
       }),
     )
   }
 
-  ending(fact: string): DeclarationHistory {
-    return this.#with([[fact, { versions: this.versionsOf(fact), current: ENDED }]])
+  withEncrypted(found: readonly FactField[]): DeclarationHistory {
+    return this.#with(
+      this.facts.flatMap((fact) => {
+        const fields = found.flatMap(([one, field]) => (one === fact ? [field] : []))
+        const encrypted = [...new Set([...this.encryptedFieldsOf(fact), ...fields])]
+        return fields.length === 0 ? [] : [[fact, { encrypted }]]
+      }),
+    )
   }
 
-  #with(given: readonly [string, FactHistory][]): DeclarationHistory {
+  ending(fact: string, hasEnvelopes: boolean): DeclarationHistory {
+    return this.#with([[fact, { current: hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES }]])
+  }
+
+  #with(given: readonly [string, Partial<FactHistory>][]): DeclarationHistory {
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
     )
@@ -119,7 +149,7 @@ export class DeclarationHistory {
     return new DeclarationHistory(stringifyJson({ revision: this.#revision + 1, facts }))
   }
 
-  /** Adds what newer versions protect and index, so that the restart of an outdated process undoes none of that. */
+  /** Adds the subject of newer versions, and what they protect and index, so that the restart of an outdated process undoes none of that. */
   tightened(fact: string, declared: DeclaredFact): DeclaredFact {
     const index = this.#indexOf(fact, declared)
     const newer = index < 0 ? [] : this.versionsOf(fact).slice(index + 1)
@@ -149,7 +179,7 @@ function tighten(older: DeclaredFact, newer: DeclaredFact): DeclaredFact {
     formerNames(newer, field).some((name) => kept.includes(name)),
   )
   return {
-    subject: older.subject,
+    subject: newer.subject,
     except: [...new Set([...kept, ...renamed])],
     searchable: [...new Set([...older.searchable, ...newer.searchable])],
     ...((older.formerly ?? newer.formerly) && {

@@ -1,9 +1,9 @@
 // The declarations of personal data that an open store follows: its own, and for all other facts the stored ones. Those
 // can change at any time.
 
-import { warn } from '../../base/warnings.js'
-import { DeclarationHistory } from './declaration-history.js'
-import type { Declarations } from './declarations.js'
+import { invalidArgument } from '../../base/errors.js'
+import { DeclarationHistory, type FactField } from './declaration-history.js'
+import { clearNames, type Declarations } from './declarations.js'
 import type { CheckedFilter } from './filter.js'
 import { type BlindIndex, PersonalData } from './personal.js'
 
@@ -20,8 +20,11 @@ export class KnownDeclarations {
   onPlaintext: ((fact: string) => void) | undefined
   /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
+  /** For each fact that has any, the fields that this process encrypts, while newer ones trust their filters on them. */
+  contested = new Map<string, readonly string[]>()
+  /** Called when an event with a contested field is packed. */
+  onContested: ((found: FactField) => void) | undefined
   #index: BlindIndex | undefined
-  readonly #warnedOf = new Set<string>()
   readonly #listeners = new Set<() => void>()
 
   /** Only a store with keys has an `index`. */
@@ -46,30 +49,41 @@ export class KnownDeclarations {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Warns if a later declaration makes the filters of a running reader miss events. Returns a function that ends this. */
-  guard(filters: readonly CheckedFilter[]): (() => void) | undefined {
-    if (filters.every(({ payload }) => payload === undefined)) return undefined
-    let before = this.personal
-    return this.watch(() => {
-      const [{ personal }, earlier] = [this, before]
-      before = personal
-      const known = earlier?.outdatedFields(filters) ?? []
-      for (const field of personal?.outdatedFields(filters) ?? []) {
-        if (known.includes(field) || this.#warnedOf.has(field)) continue
-        this.#warnedOf.add(field)
-        warn(
-          'TETRALOG_FIELD_ENCRYPTED',
-          `Another process has declared the field '${field}' as encrypted or renamed. A running subscription, projection or consumer filters on it, and misses new events from now on. Start it again from an earlier position, with a filter that fits the new declaration.`,
-        )
-      }
-    })
+  /**
+   * Calls back with an error if the filters of a running reader miss events, now or under a later declaration. Returns a
+   * function that ends this.
+   */
+  guard(
+    filters: readonly CheckedFilter[],
+    onOutdated: (error: Error) => void,
+  ): (() => void) | undefined {
+    const searchedFields = () => filters.flatMap((one) => this.personal?.searchedFields(one) ?? [])
+    const searched = searchedFields()
+    if (searched.length === 0 && filters.every(({ payload }) => payload === undefined))
+      return undefined
+    const check = (): void => {
+      const searchable = searchedFields()
+      const field =
+        searched.find((one) => !searchable.includes(one)) ?? this.personal?.outdatedFieldOf(filters)
+      if (field === undefined) return
+      const problem = `would miss events, because the declaration of personal data has renamed '${field}', or stores it in another way. Start the subscription, projection or consumer again. A filter then follows a rename, but cannot test an encrypted field`
+      onOutdated(invalidArgument('filter', problem))
+    }
+    check()
+    return this.watch(check)
   }
 
   #update(): void {
-    this.#warnedOf.clear()
     const { own, history } = this
     const isEmpty = own.size === 0 && history.text === ''
     this.personal = isEmpty ? undefined : new PersonalData(own, history, this.#index)
     this.stamp = history.includes(own) ? history.stamp : 0
+    this.contested = new Map()
+    for (const [fact, declared] of this.personal?.facts ?? []) {
+      const known = [...clearNames(declared), ...history.encryptedFieldsOf(fact)]
+      const newest = history.versionsOf(fact).at(-1) ?? declared
+      const fields = clearNames(newest).filter((name) => !known.includes(name))
+      if (fields.length > 0) this.contested.set(fact, fields)
+    }
   }
 }

@@ -1,5 +1,6 @@
 // What the declarations of personal data mean for filters. The engine cannot see an encrypted field, so a filter on one is
-// either turned into a search of the blind index, or refused.
+// either turned into a search of the blind index, or refused. That includes a *mixed* field, which one version of a
+// declaration leaves clear and another encrypts.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument, keyError } from '../../base/errors.js'
@@ -17,6 +18,7 @@ import {
   searchableNames,
 } from './declarations.js'
 import type { CheckedFilter } from './filter.js'
+import { type MixedField, mixedFieldsOf, mixedRefused } from './mixed-fields.js'
 import { admitsFact } from './patterns.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
 
@@ -56,10 +58,14 @@ export class PersonalData {
   /** Undefined in a process without keys. */
   readonly #index: BlindIndex | undefined
   readonly #renames: Rename[] = []
-  /** For each fact, the fields that filters may name, and those of them that no newer version protects. */
-  readonly #clear = new Map<string, { ever: ReadonlySet<string>; always: readonly string[] }>()
-  /** The facts that were encrypted in another way before. */
-  readonly #changed: readonly string[]
+  /** For each fact whose new events are encrypted, the names that stay clear. */
+  readonly #clear = new Map<string, ReadonlySet<string>>()
+  /** For each fact that has any, its mixed fields. */
+  readonly #mixed = new Map<string, ReadonlySet<string>>()
+  /** For each fact that has envelopes but is no longer encrypted, the names that were always clear. */
+  readonly #ended = new Map<string, ReadonlySet<string>>()
+  /** For each fact, the names that its newest version leaves clear, and that no event is known to have encrypted. */
+  readonly #clearInNewest = new Map<string, readonly string[]>()
   readonly #warnedOf = new Set<string>()
 
   constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
@@ -76,13 +82,29 @@ export class PersonalData {
         ...newest.except.map((one) => namesOf(newest, one)),
         ...[...declared.except, ...declared.searchable].map((one) => namesOf(declared, one)),
       ]
-      this.#clear.set(fact, { ever: clear, always: clearNames(newest) })
+      this.#clear.set(fact, clear)
+      const mixed = mixedFieldsOf(history, fact, own.get(fact) ?? declared, own.has(fact))
+      if (mixed.size > 0) this.#mixed.set(fact, mixed)
       for (const names of new Map(groups.map((names) => [names.join('\0'), names])).values())
         if (names.length > 1) this.#renames.push({ fact, names })
     }
-    this.#changed = history.facts.filter(
-      (fact) => !this.facts.has(fact) || history.versionsOf(fact).length > 1,
-    )
+    for (const fact of history.inForce.keys()) {
+      const last = history.versionsOf(fact).at(-1) as DeclaredFact
+      const mixed = mixedFieldsOf(history, fact, last, false)
+      const names = clearNames(history.withKnownNames(fact, last))
+      this.#clearInNewest.set(
+        fact,
+        names.filter((name) => !mixed.has(name)),
+      )
+    }
+    for (const fact of history.facts) {
+      if (this.facts.has(fact) || !history.mayHaveEnvelopes(fact)) continue
+      const lists = history
+        .versionsOf(fact)
+        .map((one) => clearNames(history.withKnownNames(fact, one)))
+      const isAlwaysClear = (name: string) => lists.every((list) => list.includes(name))
+      this.#ended.set(fact, new Set(lists.flat().filter(isAlwaysClear)))
+    }
   }
 
   get index(): BlindIndex {
@@ -95,12 +117,22 @@ export class PersonalData {
   /**
    * Adds filters for the other names of renamed fields, and replaces the values of searchable fields by their blind index
    * entries. Returns the same array if that changes nothing.
+   *
+   * A filter on a mixed field is refused, unless the caller passes `mixed` to collect them, and checks the events itself.
    */
-  blind(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
-    const blinded = withOtherNames(filters, this.#renames, argument).flatMap((filter) =>
-      this.#blind(filter, argument),
+  blind(
+    filters: readonly CheckedFilter[],
+    argument: string,
+    mixed?: MixedField[],
+  ): readonly CheckedFilter[] {
+    const blinded = this.withOtherNames(filters, argument).flatMap((filter) =>
+      this.#blind(filter, argument, mixed),
     )
     return blinded.every((filter, nth) => filter === filters[nth]) ? filters : blinded
+  }
+
+  withOtherNames(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
+    return withOtherNames(filters, this.#renames, argument)
   }
 
   /** Returns the fields that a filter from `blind()` searches. */
@@ -145,32 +177,60 @@ export class PersonalData {
     return filter.fact === undefined && !this.own.has(fact) && !this.#isSearchableIn([fact], field)
   }
 
-  /** Whether another version encrypts a field that this one leaves clear. A name that is merely new in `except` may be a new field. */
-  #isPartlyEncrypted(fact: string, field: string): boolean {
-    const [clear, versions] = [this.#clear.get(fact), this.history.versionsOf(fact)]
-    if (clear === undefined) return versions.some(({ except }) => !except.includes(field))
-    return (
-      !clear.always.includes(field) ||
-      this.history.wasEncrypted(fact, field) ||
-      versions.some(({ searchable }) => searchable.includes(field))
+  /**
+   * Returns the facts in which a filter cannot see a field. Some events of those in `mixed` may have it in the clear, and
+   * `encrypting` has those whose new events encrypt it.
+   *
+   * A reader that encrypts nothing itself `trustsNewest`. So the restart of an older release, which does not know a new clear
+   * field, does not stop it. If that release encrypts such a field, it records that.
+   */
+  #hiding(filter: CheckedFilter, field: string, trustsNewest: boolean) {
+    const hides = (fact: string): boolean =>
+      admitsFact(filter, fact) && !(trustsNewest && this.#clearInNewest.get(fact)?.includes(field))
+    const mixed: string[] = []
+    for (const [fact, fields] of this.#mixed) if (fields.has(field) && hides(fact)) mixed.push(fact)
+    for (const [fact, clear] of this.#ended)
+      if (filter.fact !== undefined && !clear.has(field) && hides(fact)) mixed.push(fact)
+    const encrypting = [...this.facts].filter(
+      ([fact]) => !this.#clear.get(fact)?.has(field) && hides(fact),
     )
+    return { mixed, encrypting }
   }
 
-  /** Returns the fields for which these filters, used as they are, would miss events of a personal fact. */
-  outdatedFields(filters: readonly CheckedFilter[]): string[] {
+  /** Warns if a filter without `fact` tests a field that the envelopes of some fact may have. */
+  #warnOfUnnamed(filter: CheckedFilter, field: string, what: string): void {
+    if (filter.fact !== undefined) return
+    const [fact] = [...this.#clear, ...this.#ended].find(([, clear]) => !clear.has(field)) ?? []
+    if (fact !== undefined && !this.#mixed.get(fact)?.has(field))
+      this.warnOfEncrypted(fact, what, 'If you mean other facts, name them in the filter.')
+  }
+
+  /**
+   * Returns a field for which filters that were saved or started earlier miss events, because it is encrypted. If they may be
+   * meant for other facts, it only warns.
+   */
+  encryptedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
+    for (const filter of filters) {
+      for (const field of Object.keys(filter.payload ?? {})) {
+        const isMeant = ([fact]: readonly [string, DeclaredFact]) =>
+          filter.fact !== undefined || this.#isSearchableIn([fact], field)
+        const { mixed, encrypting } = this.#hiding(filter, field, true)
+        if (mixed.length > 0 || encrypting.some(isMeant)) return field
+        this.#warnOfUnnamed(filter, field, `A filter on '${field}'`)
+      }
+    }
+    return undefined
+  }
+
+  /** Like `encryptedFieldOf()`, but also finds a renamed field of which the filters lack a name. */
+  outdatedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
     const isNamed = (fact: string, field: string) =>
       filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact))
-    const isEncrypted = (field: string) =>
-      [...this.#clear].some(([fact, { always }]) => !always.includes(field) && isNamed(fact, field))
-    const isRenamed = (field: string) =>
-      this.#renames.some(
-        ({ fact, names }) =>
-          names.includes(field) &&
-          isNamed(fact, field) &&
-          !names.every((one) => isNamed(fact, one)),
-      )
-    const fields = new Set(filters.flatMap(({ payload = {} }) => Object.keys(payload)))
-    return [...fields].filter((field) => isEncrypted(field) || isRenamed(field))
+    const renamed = this.#renames.flatMap(({ fact, names }) => {
+      const named = names.filter((one) => isNamed(fact, one))
+      return named.length < names.length ? named : []
+    })
+    return renamed[0] ?? this.encryptedFieldOf(filters)
   }
 
   /** Warns once for each fact and advice. */
@@ -183,34 +243,33 @@ export class PersonalData {
     )
   }
 
-  #blind(filter: CheckedFilter, argument: string): CheckedFilter[] {
+  #blind(filter: CheckedFilter, argument: string, mixed?: MixedField[]): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
     // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values must be
     // dropped.
     if (filter.fact?.length === 0) return [{ fact: [] }]
     const { payload, ...others } = filter
-    const declared = [...this.facts].filter(([fact]) => admitsFact(filter, fact))
     const clear: [string, JsonMatch[string]][] = []
     const searches: string[][] = []
     for (const [field, wanted] of Object.entries(payload)) {
-      const encrypting = declared.filter(([fact]) => !this.#clear.get(fact)?.ever.has(field))
       const path = memberPath(`${argument}.payload`, [field])
-      if (encrypting.every(([fact]) => this.#mayMeanOthers(filter, fact, field))) {
-        const [[unmeant] = []] = encrypting
-        if (unmeant !== undefined)
-          this.warnOfEncrypted(unmeant, path, 'If you mean other facts, name them in the filter.')
-        else
-          for (const fact of this.#changed)
-            if (admitsFact(filter, fact) && this.#isPartlyEncrypted(fact, field))
-              this.warnOfEncrypted(
-                fact,
-                path,
-                'Another version of the declaration encrypts it, so results may be incomplete, and conditions may let duplicates in.',
-              )
-        clear.push([field, wanted])
-      } else if (this.#isSearchableIn(filter.fact, field))
+      const { mixed: mixedIn, encrypting } = this.#hiding(filter, field, this.#index === undefined)
+      if (encrypting.length > 0 && this.#isSearchableIn(filter.fact, field)) {
         searches.push(valuesOf(wanted, path).map((value) => this.index.entryOf(field, value)))
-      else throw invalidArgument(path, whyUnsearchable(filter, field, encrypting))
+        continue
+      }
+      const unmatchable = encrypting.filter(
+        ([fact]) => !mixedIn.includes(fact) || this.#isSearchableIn([fact], field),
+      )
+      if (!unmatchable.every(([fact]) => this.#mayMeanOthers(filter, fact, field)))
+        throw invalidArgument(path, whyUnsearchable(filter, field, unmatchable))
+      for (const fact of mixedIn) {
+        const one = { field, path, events: { ...others, fact: [fact] as const } }
+        if (mixed === undefined) throw mixedRefused(one)
+        mixed.push(one)
+      }
+      this.#warnOfUnnamed(filter, field, path)
+      clear.push([field, wanted])
     }
     if (searches.length === 0) return [filter]
     const rest = { ...others, ...(clear.length > 0 && { payload: Object.fromEntries(clear) }) }

@@ -14,6 +14,7 @@ import type {
   Query,
   RecordedEvent,
 } from '../../types/index.js'
+import { refuseMissed } from './encrypted-fields.js'
 import { eventRequest } from './event-request.js'
 import {
   type CheckedFilter,
@@ -23,7 +24,7 @@ import {
   checkTagList,
 } from './filter.js'
 import { type InspectArguments, shown, shownFilters } from './inspection.js'
-import type { PersonalData } from './personal.js'
+import type { MixedField } from './mixed-fields.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
@@ -39,16 +40,11 @@ export class LogQuery<E extends EventType = EventType>
   readonly #filters: readonly CheckedFilter[]
   readonly #window: Window
   /** Set for a program's own query, whose filters may refer to encrypted fields. */
-  readonly #personal: PersonalData | undefined
+  readonly #isOwn: boolean
 
-  constructor(
-    session: Session,
-    filters: readonly CheckedFilter[],
-    window: Window,
-    personal?: PersonalData,
-  ) {
+  constructor(session: Session, filters: readonly CheckedFilter[], window: Window, isOwn = false) {
     super()
-    this.#personal = personal
+    this.#isOwn = isOwn
     this.#session = session
     this.#filters = filters
     this.#window = window
@@ -75,6 +71,11 @@ export class LogQuery<E extends EventType = EventType>
     return signal === undefined ? LogQuery.windowOf(query) : 'a signal'
   }
 
+  /** This is looked up for each read, because a program may keep a query while the declaration changes. */
+  get #personal(): Session['personal'] {
+    return this.#isOwn ? this.#session.personal : undefined
+  }
+
   get filters(): readonly CheckedFilter[] {
     return this.#filters
   }
@@ -90,9 +91,11 @@ export class LogQuery<E extends EventType = EventType>
   protected request(): ReadRequest<RecordedEvent<E>> {
     const window = this.#window
     try {
-      const filters = this.#blinded()
+      const mixed: MixedField[] | undefined = this.#personal && []
+      const filters = this.#blinded(mixed)
       const spec = (limit: number | undefined) => querySpec(filters, window, limit)
-      return eventRequest<E>(this.#session, window, spec, this.#personal && filters)
+      const request = eventRequest<E>(this.#session, window, spec, this.#personal && filters)
+      return mixed?.length ? this.#checking(request, mixed) : request
     } catch (error) {
       // A read reports errors by rejecting.
       return eventRequest<E>(this.#session, window, () => {
@@ -101,9 +104,22 @@ export class LogQuery<E extends EventType = EventType>
     }
   }
 
+  /** The check follows the first batch, so that it covers every event that the read can see. */
+  #checking<T>(request: ReadRequest<T>, mixed: readonly MixedField[]): ReadRequest<T> {
+    let checked: Promise<void> | undefined
+    return {
+      ...request,
+      select: async (items, head) => {
+        checked ??= refuseMissed(this.#session, mixed, this.#window)
+        await checked
+        return request.select?.(items, head) ?? [...items]
+      },
+    }
+  }
+
   /** This is deferred until the query is read, because `fact()` may be called after a searchable field was filtered. */
-  #blinded(): readonly CheckedFilter[] {
-    const filters = this.#personal?.blind(this.#filters, 'filter') ?? this.#filters
+  #blinded(mixed?: MixedField[]): readonly CheckedFilter[] {
+    const filters = this.#personal?.blind(this.#filters, 'filter', mixed) ?? this.#filters
     this.#session.declarations?.onFilters?.(filters)
     return filters
   }
@@ -111,7 +127,7 @@ export class LogQuery<E extends EventType = EventType>
   /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */
   #changeFilters(change: (filter: CheckedFilter) => CheckedFilter): LogQuery<E> {
     const filters = this.#filters.map((filter) => Object.freeze(change(filter)))
-    return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#personal)
+    return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#isOwn)
   }
 
   #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
@@ -171,12 +187,7 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   #changeWindow(change: Window): Query<E> {
-    return new LogQuery(
-      this.#session,
-      this.#filters,
-      { ...this.#window, ...change },
-      this.#personal,
-    )
+    return new LogQuery(this.#session, this.#filters, { ...this.#window, ...change }, this.#isOwn)
   }
 
   from(position: number): Query<E> {

@@ -6,7 +6,7 @@ import { parseJson } from '../../base/platform.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { ENVELOPE_TYPE } from '../codec/envelope.js'
 import { isRawJson } from '../codec/json.js'
-import { subjectPaths } from './declarations.js'
+import { type DeclaredFact, subjectPaths } from './declarations.js'
 import type { PersonalData } from './personal.js'
 import { isUndecryptable } from './undecryptable.js'
 
@@ -26,6 +26,31 @@ export function allSubjectPaths(
   const declared = facts.get(fact)
   const paths = declared ? [declared, ...history.versionsOf(fact)].flatMap(subjectPaths) : []
   return [...new Map(paths.map((path) => [path.join('\0'), path])).values()]
+}
+
+/** The paths of one subject, which are several if its field was renamed. */
+export type SubjectPaths = readonly (readonly string[])[]
+
+/**
+ * Returns the different subjects that versions have declared for a fact. `present` has those that processes may still be
+ * using, and `former` the others, unless `stopEncrypting()` has retired them.
+ */
+export function declaredSubjects(
+  { own, history }: PersonalData,
+  fact: string,
+): { readonly present: SubjectPaths[]; readonly former: SubjectPaths[] } {
+  const seen = new Set<string>()
+  const distinct = (versions: readonly DeclaredFact[]): SubjectPaths[] =>
+    versions.toReversed().flatMap((one) => {
+      const paths = subjectPaths(history.withKnownNames(fact, one))
+      const keys = paths.map((path) => path.join('\0'))
+      const isNew = keys.some((key) => !seen.has(key))
+      for (const key of keys) seen.add(key)
+      return isNew ? [paths] : []
+    })
+  const declared = own.get(fact)
+  const present = distinct([...(declared ? [declared] : []), ...history.latestVersionsOf(fact)])
+  return { present, former: distinct(history.activeVersionsOf(fact)) }
 }
 
 /** Returns the subject at the first of these paths that has one. */

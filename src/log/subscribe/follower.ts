@@ -97,6 +97,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   #mustRelease = false
   readonly #removeHolder: () => void
   readonly #endGuard: (() => void) | undefined
+  /** Set once a declaration of personal data has made the filters miss events. */
+  #outdated: Error | undefined
   #isLive = false
   #isClosed = false
   #keepsAlive = true
@@ -118,7 +120,10 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#select = selectionOf<E>(session, filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
-    this.#endGuard = session.declarations?.guard(filters)
+    this.#endGuard = session.declarations?.guard(filters, (error) => {
+      this.#outdated = error
+      this.#stopWaiting()
+    })
     session.declarations?.onFilters?.(filters)
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
@@ -186,6 +191,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.#starting = undefined
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
+        if (this.#outdated !== undefined) throw this.#outdated
         this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
         this.#nextCheckpoint = undefined
         this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
@@ -193,7 +199,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         const batch = hasEvents
           ? await this.#read()
           : { events: [], upTo: this.position, live: true }
-        if (batch === undefined || this.isStopped) continue
+        if (batch === undefined || this.isStopped || this.#outdated !== undefined) continue
         if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#notifyAt) return batch
       }
       return undefined

@@ -1,0 +1,206 @@
+// Each kind of change to a declaration of personal data, with its rollback: filters are right or refused.
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import type { Store } from '../../index.js'
+import { releases } from '../helpers/encryption.js'
+import { positions, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+
+const fact = 'registered'
+const declared = (more: object = {}) => ({ [fact]: { subject: 'entity', ...more } })
+const [SECRET, CLEAR] = [declared(), declared({ except: ['handle'] })]
+const SEARCHABLE = declared({ searchable: ['handle'] })
+const match = { fact, payload: { handle: 'ada' } }
+const ADA = { entity: 'user:1', ...match }
+const OTHER = { entity: 'user:2', fact, payload: { name: 'Bob' } }
+const MISSES = /may miss 'registered' events/
+const counter = { initial: () => 0, apply: (count: number) => count + 1 }
+
+async function expectRefusedEverywhere(store: Store): Promise<void> {
+  const uses = [
+    () => store.query(match).count(),
+    () => store.query({ payload: match.payload }).first(),
+    () => store.query(match).boundary(),
+    () => store.append([], { unless: { match } }),
+    () => store.load(counter, [match]),
+    () => store.execute(counter, [match], () => []),
+    () => store.project(counter, match),
+    () => store.subscribe(match),
+    () => store.consume('handler', match, () => {}),
+    () => store.consumers.create('pull', match),
+    () => store.retention.set({ name: 'rule', match, maxAgeMs: 1000 }),
+    () => store.delete(match),
+    () => store.redact(match, { dryRun: true }),
+    () => store.export(join(temporaryFolder(), 'events.ndjson'), { match }),
+  ]
+  for (const use of uses) await expect((async () => use())(), String(use)).rejects.toThrow(MISSES)
+}
+
+describe('a field that was encrypted, and is clear now', () => {
+  allowWarnings('TETRALOG_DECLARATION')
+
+  test('is refused in every filter, with or without keys or an index', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append(ADA)
+    const store = await open(CLEAR)
+    await store.indexes.create({ name: 'handles', on: 'payload.handle' })
+    await expectRefusedEverywhere(store)
+    await expectRefusedEverywhere(await open())
+  })
+
+  test('is found by a query that misses no event', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append(ADA)
+    await (await open(CLEAR)).append({ ...ADA, entity: 'user:3' })
+    for (const personal of [CLEAR, undefined]) {
+      const store = await open(personal)
+      expect(positions(await store.query(match).after(0).toArray())).toEqual([1])
+      expect(await store.query({ ...match, entity: 'user:3' }).count()).toBe(1)
+    }
+  })
+
+  test('is noticed behind any number of events without it, and after a rename', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append([ADA, ...Array(1500).fill(OTHER)])
+    await expectRefusedEverywhere(await open(CLEAR))
+    const store = await open(declared({ except: ['nick'], formerly: { nick: 'handle' } }))
+    expect(() => store.subscribe({ fact, payload: { nick: 'ada' } })).toThrow(MISSES)
+  })
+
+  test('is noticed if the older release encrypts it only after a rollback', async () => {
+    const open = await releases()
+    for (const personal of [SECRET, CLEAR]) await open(personal)
+    const older = await open(SECRET)
+    await older.append(ADA)
+    await expect.poll(() => older.query(match).count().catch(String)).toMatch(MISSES)
+    await expectRefusedEverywhere(await open(CLEAR))
+  })
+
+  test('can be filtered again once those events are gone, and the fact is declared afresh', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append([ADA, OTHER])
+    await (await open(CLEAR)).delete('user:1')
+    await (await open()).stopEncrypting(fact)
+    const store = await open(CLEAR)
+    await store.append(ADA, { unless: { match } })
+    await expect(store.append(ADA, { unless: { match } })).rejects.toMatchObject({
+      code: 'ERR_CONDITION_FAILED',
+    })
+  })
+
+  test('is refused after a deliberate change back', async () => {
+    const open = await releases()
+    await open(CLEAR)
+    await (await open(SECRET)).append(ADA)
+    await (await open()).stopEncrypting(fact)
+    await expectRefusedEverywhere(await open(CLEAR))
+  })
+
+  test('is refused at the start if it was searchable, which leaves the older release working', async () => {
+    const open = await releases()
+    await (await open(SEARCHABLE)).append(ADA)
+    await expect(open(CLEAR)).rejects.toThrow(/has 'handle', which is searchable so far/)
+    expect(await (await open({})).query(match).count()).toBe(1)
+    await open(SECRET)
+    await expectRefusedEverywhere(await open(CLEAR))
+  })
+})
+
+describe('a field that was clear', () => {
+  allowWarnings('TETRALOG_DECLARATION')
+
+  test('is found by queries and deletions, if it was dropped from the events too', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).append(ADA)
+    const store = await open(SECRET)
+    await store.append(OTHER)
+    expect(await store.query(match).count()).toBe(1)
+    expect(await store.delete(match)).toMatchObject({ events: 1 })
+  })
+
+  test('is refused in both releases once it is encrypted', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).append(ADA)
+    await (await open(SECRET)).append(ADA)
+    for (const personal of [SECRET, CLEAR, undefined]) {
+      const store = await open(personal)
+      await expectRefusedEverywhere(store)
+      expect(await store.query(match).asOf(0).count()).toBe(1)
+    }
+  })
+
+  test('is refused in both releases once it is searchable', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).append(ADA)
+    const store = await open(SEARCHABLE)
+    await store.append(ADA)
+    await expect(store.query(match).count()).rejects.toThrow(/no entry in the blind index/)
+    await expectRefusedEverywhere(await open(CLEAR))
+  })
+
+  test('cannot be encrypted while a retention rule filters on it', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).retention.set({ name: 'old', match, maxAgeMs: 3_600_000 })
+    await expect(open(SECRET)).rejects.toThrow(/the retention rule 'old' filters on/)
+    await (await open(CLEAR)).retention.delete('old')
+    await open(SECRET)
+  })
+})
+
+test('a new clear field can be used in conditions, also after a rollback', async () => {
+  const open = await releases()
+  await (await open(SECRET)).append(OTHER)
+  await (await open(CLEAR)).append(ADA, { unless: { match } })
+  await (await open(SECRET)).append(OTHER)
+  await expect((await open(CLEAR)).append(ADA, { unless: { match } })).rejects.toMatchObject({
+    code: 'ERR_CONDITION_FAILED',
+  })
+})
+
+test('a fact that is no longer encrypted is refused in filters until its envelopes are gone', async () => {
+  const open = await releases()
+  await (await open(SECRET)).append(ADA)
+  const store = await open()
+  await store.stopEncrypting(fact)
+  await expect(store.query(match).count()).rejects.toThrow(MISSES)
+  await expect(store.append(ADA, { unless: { match } })).rejects.toThrow(MISSES)
+  await store.delete('user:1')
+  await store.stopEncrypting(fact)
+  expect(await store.append(ADA, { unless: { match } })).toMatchObject({ count: 1 })
+})
+
+describe('a changed subject', () => {
+  allowWarnings('TETRALOG_STILL_READABLE', 'TETRALOG_SUBJECT')
+  const [BY_ORDER, BY_CUSTOMER] = ['entity', 'payload.customer'].map((subject) => ({
+    shipped: { subject },
+  }))
+  const shipped = (entity: string) => ({ entity, fact: 'shipped', payload: { customer: 'c' } })
+
+  test('stays in force when the older release starts again, which is told so', async () => {
+    const open = await releases()
+    await (await open(BY_ORDER)).append(shipped('order:1'))
+    await open(BY_CUSTOMER)
+    expect(await warningsOf('TETRALOG_DECLARATION', () => open(BY_ORDER))).toEqual([
+      expect.stringContaining("a newer declaration has the subject 'payload.customer'"),
+    ])
+    const job = await open({})
+    await job.append(shipped('order:2'))
+    expect((await job.event(1))?.subject).toBe('c')
+    expect(await job.erase('c')).toMatchObject({ readableEvents: [{ position: 0 }] })
+  })
+
+  test('is looked for at both paths after a rollback, and changed back by stopEncrypting()', async () => {
+    allowWarnings('TETRALOG_DECLARATION')
+    const open = await releases()
+    await open(BY_CUSTOMER)
+    await (await open(BY_ORDER)).append(shipped('order:1'))
+    await open(BY_CUSTOMER)
+    const job = await open({})
+    expect(await job.erase('c')).toMatchObject({ readableEvents: [{ position: 0 }] })
+    await job.stopEncrypting('shipped')
+    await open(BY_CUSTOMER)
+    const later = await open({})
+    await later.append({ ...shipped('order:2'), payload: { customer: 'd' } })
+    expect((await later.event(1))?.subject).toBe('d')
+  })
+})

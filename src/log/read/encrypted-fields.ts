@@ -1,0 +1,56 @@
+// Reads events to find out which fields they have encrypted. A declaration cannot tell, because it lists only the others.
+
+import { isRecord } from '../../base/describe.js'
+import { hasCode } from '../../base/errors.js'
+import type { RecordedEvent } from '../../types/index.js'
+import { ENVELOPE_TYPE } from '../codec/envelope.js'
+import { payloadBeforeUpcast } from './event.js'
+import { eventRequest } from './event-request.js'
+import type { CheckedFilter } from './filter.js'
+import { type MixedField, mixedRefused } from './mixed-fields.js'
+import { PlainReading } from './reading.js'
+import type { Session } from './session.js'
+import { querySpec } from './spec.js'
+import { isUndecryptable } from './undecryptable.js'
+import type { Window } from './window.js'
+
+/** Returns the position of an event that has one of these fields encrypted, or that this process lacks the keys for. */
+export async function findEncrypted(
+  session: Session,
+  filter: CheckedFilter,
+  fields: readonly string[],
+  { limit: _, decrypt: __, ...window }: Window,
+): Promise<number | undefined> {
+  const spec = () => querySpec([filter], window, undefined)
+  for await (const events of new PlainReading(eventRequest(session, window, spec)).batches()) {
+    const found = events.find((event) => mayHaveEncrypted(event, fields))
+    if (found !== undefined) return found.position
+  }
+  return undefined
+}
+
+function mayHaveEncrypted(event: RecordedEvent, fields: readonly string[]): boolean {
+  if (event.subject === undefined || event.erased) return false
+  const clear = event.contentType === ENVELOPE_TYPE ? {} : event.json<object>()
+  const unseen = fields.filter((name) => !Object.hasOwn(clear, name))
+  if (unseen.length === 0) return false
+  try {
+    const payload = payloadBeforeUpcast(event)
+    return isRecord(payload) && unseen.some((name) => Object.hasOwn(payload, name))
+  } catch (error) {
+    // Nobody can read a damaged envelope, so no filter misses it.
+    return hasCode(error, 'ERR_KEY') && !isUndecryptable(error, event)
+  }
+}
+
+/** Rejects if a filter on mixed fields would miss any event in a window. */
+export async function refuseMissed(
+  session: Session,
+  mixed: readonly MixedField[],
+  window: Window,
+): Promise<void> {
+  for (const one of mixed) {
+    const position = await findEncrypted(session, one.events, [one.field], window)
+    if (position !== undefined) throw mixedRefused(one, position)
+  }
+}

@@ -1,0 +1,57 @@
+// A field is *mixed* if one version of a declaration leaves it clear, and another encrypts it. The engine sees only the clear
+// values, so a filter on such a field is right only for events that do not have it encrypted.
+
+import { invalidArgument } from '../../base/errors.js'
+import type { DeclarationHistory } from './declaration-history.js'
+import { clearNames, type DeclaredFact, namesOf } from './declarations.js'
+import type { CheckedFilter } from './filter.js'
+
+/** The use of a mixed field in a filter. */
+export interface MixedField {
+  readonly field: string
+  /** Its name in error messages. */
+  readonly path: string
+  /** Selects the events of one fact that the filter would miss, if they have the field encrypted. */
+  readonly events: CheckedFilter & { readonly fact: readonly [string] }
+}
+
+/** Returns the mixed fields of a fact, for a process that follows `declared`. */
+export function mixedFieldsOf(
+  history: DeclarationHistory,
+  fact: string,
+  declared: DeclaredFact,
+  isOwn: boolean,
+): Set<string> {
+  const versions = history.versionsOf(fact)
+  const strictest = history.tightened(fact, declared)
+  // Until the store has recorded a version, nobody has checked whether the names that it adds to `except` are new fields.
+  const isRecorded =
+    !isOwn || (history.inForce.has(fact) && history.includes(new Map([[fact, declared]])))
+  const newest = isRecorded || !history.mayHaveEnvelopes(fact) ? undefined : versions.at(-1)
+  const encrypted = [
+    ...history.encryptedFieldsOf(fact),
+    ...history.activeVersionsOf(fact).flatMap(({ searchable }) => searchable),
+  ]
+  const isAlwaysClear = (name: string): boolean => {
+    const names = namesOf(strictest, name)
+    const isClearIn = (one: DeclaredFact) => clearNames(one).some((clear) => names.includes(clear))
+    return (
+      isClearIn(strictest) &&
+      (newest === undefined || isClearIn(newest)) &&
+      !names.some((one) => encrypted.includes(one))
+    )
+  }
+  const everClear = [declared, ...versions].flatMap(clearNames)
+  return new Set(everClear.filter((name) => !isAlwaysClear(name)))
+}
+
+/** `position` is that of an event which has the field encrypted, or which the process cannot decrypt. */
+export function mixedRefused({ path, events }: MixedField, position?: number): Error {
+  const [fact] = events.fact
+  return invalidArgument(
+    path,
+    position === undefined
+      ? `may miss '${fact}' events, because a version of their declaration encrypts that field. Only queries and deletions can check that. Match the entity, a tag or another field, and test this one in your code`
+      : `may miss '${fact}' events such as the one at position ${position}, which was stored under a declaration that encrypts that field. Narrow the filter or its positions, or test the field in your code`,
+  )
+}
