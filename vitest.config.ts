@@ -9,8 +9,11 @@ import { testFiles } from './scripts/tests/vitest.mjs'
 
 const ALL = testFiles()
 
-/** Mocks and open sockets belong to the whole process. */
-const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo/
+/**
+ * Mocks and open sockets belong to the whole process. So do the messages of EventStoreDB's client, which replace those of
+ * KurrentDB's client in one global variable.
+ */
+const NEEDS_OWN_PROCESS = /vi\.mock\(|getActiveResourcesInfo|from '@eventstore\/db-client'/
 
 /** Test files share processes, because loading the package takes longer than most of them. These get one each. */
 const ISOLATED = ALL.filter(
@@ -30,7 +33,7 @@ const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-ef
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal declarations searching erasing-subjects sql-projections erasure-order saved-errors undecryptable
-  removal-warnings up-to fold-mistakes`
+  removal-warnings up-to fold-mistakes missing-fields`
 const OVER_RPC = {
   shared: `${WRITING_TESTS} erasing waking`,
   connected: `${WRITING_TESTS} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query

@@ -6,6 +6,7 @@ import type {
   JournalReason,
   KeyReason,
   PayloadIssue,
+  UnreadableState,
 } from './index.js'
 
 /**
@@ -54,6 +55,11 @@ export interface ErrorDetails {
   /** The store's `upcast` function threw for this event. Its error is the `cause`. */
   ERR_UPCAST: { position: number; entity: string; version: number }
   /**
+   * The event at `position` lacks a `field`, such as `payload.lines[].sku`, that the schema of its `fact` requires. It
+   * needs the option `onMissingField: 'fail'`.
+   */
+  ERR_MISSING_FIELD: { position: number; fact: string; field: string }
+  /**
    * The `position` is beyond `head`, the position of the newest event. If it was the `after` of an append condition,
    * `index` is that condition's index in `unless`.
    */
@@ -90,9 +96,14 @@ export interface ErrorDetails {
   /**
    * A state needs events that have expired or were lost, and no snapshot includes them. `entity` and `version` identify
    * the newest missing event, and `entity` is empty if its name is no longer known. The option `partial` builds the
-   * state from the remaining events.
+   * state from the remaining events. `unreadableStates` is present if a saved state has them, but only another runtime
+   * can read it.
    */
-  ERR_HISTORY_HIDDEN: { entity: string; version: number }
+  ERR_HISTORY_HIDDEN: {
+    entity: string
+    version: number
+    unreadableStates?: readonly UnreadableState[]
+  }
   /** The operating system failed to read or write `path`. `errno` is its error code, such as `'EACCES'`. */
   ERR_IO: { path: string; errno: string }
   /** The disk that holds `path` is full. */
