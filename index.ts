@@ -76,6 +76,7 @@ export type {
   Erased,
   EraseOptions,
   ErasureCheck,
+  ErasureReason,
   EventJson,
   EventsOf,
   EventType,

@@ -1435,7 +1435,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   /**
    * Erases people's personal data by destroying their data keys, which is known as crypto-shredding. Their encrypted
    * payloads become permanently unreadable, including the copies in backups, exports and journals. The events remain,
-   * with `erased: true`. If some were stored without today's protection, the result lists them in `readableEvents`.
+   * with `erased: true`. Check `complete` in the result. If it is false, `reasons` says what is left, and what to do.
    *
    * New appends for an erased subject reject with `ERR_KEY`. Older backups of the *vault* still contain the keys, until
    * they expire or you retire the master key after {@link Store.rewrap}. If the call fails or is interrupted, repeat

@@ -1,5 +1,12 @@
 // Stores with a vault.
-import { generateKey, type RecordedEvent, Store, type StoreOptions } from '../../index.js'
+import { expect } from 'vitest'
+import {
+  type ErasureReason,
+  generateKey,
+  type RecordedEvent,
+  Store,
+  type StoreOptions,
+} from '../../index.js'
 import { stores } from './cleanup.js'
 import { openStore, temporaryFolder } from './stores.js'
 
@@ -40,6 +47,13 @@ export const secretOf = (
   fact: 'f',
   payload,
   encrypt: { subject },
+})
+
+/** The result of an erasure that has these reasons for being incomplete, or none. */
+export const erasure = (keys: number, ...codes: ErasureReason['code'][]) => ({
+  keys,
+  complete: codes.length === 0,
+  ...(codes.length > 0 && { reasons: codes.map((code) => expect.objectContaining({ code })) }),
 })
 
 export const payloads = (events: readonly (RecordedEvent | undefined)[]): unknown[] =>

@@ -30,7 +30,7 @@ const TABLE: Record<Permission, string> = {
     catchUp cluster savedPlace unsettled wouldForget delete2DryRun refuseLostState awaitConsumer getConsumer listParked
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
-    readEncryptedRanges checkErasure`,
+    readEncryptedRanges readUnpurged checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     commitConsumer createTimedConsumer settleDeferring bindVault declarePersonal addEncryptedRanges`,

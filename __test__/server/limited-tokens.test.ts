@@ -113,7 +113,7 @@ const RPC_DENIED =
   deleteSnapshots runModel beginModel saveModel touchModel holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock commitConsumer createTimedConsumer settleDeferring
   forward removeNode noteBackup forget delete2 delete2DryRun unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
-  declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges
+  declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
     /\s+/,
   )

@@ -6,7 +6,7 @@ import type { Store } from '../../index.js'
 import { RULE_DRY_RUN } from '../../src/features/deletion/calls.js'
 import { READ_ENCRYPTED_RANGES } from '../../src/features/encryption/declaration-calls.js'
 import { contextOf } from '../../src/store.js'
-import { releases } from '../helpers/encryption.js'
+import { erasure, releases } from '../helpers/encryption.js'
 import { openStore, positions, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
 
@@ -92,7 +92,7 @@ describe('a process that does not declare a fact', () => {
     await store.append(order('a'))
     const count = () => store.query({ fact, payload: { phone: '555' } }).count()
     expect(await count()).toBe(1)
-    expect(await (await open({})).erase('a')).toEqual({ keys: 0 })
+    expect(await (await open({})).erase('a')).toEqual(erasure(0, 'undeclared', 'unknownSubject'))
     allowWarnings('TETRALOG_STILL_READABLE')
     expect(await (await open(STRICT)).erase('a')).toMatchObject({ readable: 1 })
   })
@@ -137,10 +137,13 @@ describe('erase()', () => {
     })
     for (const { entity, id, members } of result.readableEvents ?? [])
       await store.redact({ entity, id }, { members })
-    expect(await store.erase('a')).toEqual({ keys: 0, needsCompaction: true })
+    expect(await store.erase('a')).toEqual({
+      ...erasure(0, 'needsCompaction'),
+      needsCompaction: true,
+    })
     allowFilesLeft()
     await store.compact()
-    expect(await store.erase('a')).toEqual({ keys: 0 })
+    expect(await store.erase('a')).toEqual(erasure(0))
     const erase = async () =>
       expect(await store.erase('only')).toMatchObject({ keys: 0, readable: 1 })
     expect((await warningsOf('TETRALOG_STILL_READABLE', erase)).at(-1)).toMatch(
@@ -158,7 +161,7 @@ describe('erase()', () => {
     expect(await store.erase('a')).toMatchObject({
       readableEvents: [{ position: 0, members: undefined }],
     })
-    expect(await store.erase(['a', 'order:a'])).toEqual({ keys: 1 })
+    expect(await store.erase(['a', 'order:a'])).toEqual(erasure(1))
   })
 
   test('lists a copied envelope of another subject', async () => {
@@ -181,7 +184,9 @@ describe('erase()', () => {
     await open({ placed: { subject: 'payload.agent' } })
     const store = await open(STRICT)
     await store.append(order('a', { agent: 'b' }))
-    expect(await store.erase('b')).toEqual({ keys: 0 })
+    expect(await store.erase('b')).toEqual(erasure(0, 'formerSubject', 'unknownSubject'))
+    await (await open()).stopEncrypting(fact)
+    expect(await (await open(STRICT)).erase('b')).toEqual(erasure(0))
   })
 
   test('skips what the writer has checked, and what an earlier erasure has read', async () => {
@@ -192,7 +197,7 @@ describe('erase()', () => {
     const store = await open(STRICT)
     await store.append(order('c'))
     expect(await rangesOf(store)).toEqual([[1, 3]])
-    expect(await store.erase('c')).toEqual({ keys: 1 })
+    expect(await store.erase('c')).toEqual(erasure(1))
     expect(await rangesOf(store)).toEqual([[0, 3]])
   })
 
@@ -220,7 +225,7 @@ describe('erase()', () => {
           : call(declared, ...rest),
       )
     onTestFinished(() => spy.mockRestore())
-    expect(await store.erase('a')).toEqual({ keys: 1, readable: 'unknown' })
+    expect(await store.erase('a')).toEqual({ ...erasure(1, 'unchecked'), readable: 'unknown' })
   })
 })
 
@@ -270,7 +275,7 @@ describe('a renamed field', () => {
     const seen: number[] = []
     await (await store.consume('c', match, ({ position }) => void seen.push(position))).upTo()
     expect(seen.sort()).toEqual([0, 2])
-    expect(await store.erase('a')).toEqual({ keys: 1 })
+    expect(await store.erase('a')).toEqual(erasure(1))
     await expect((await open(renamed)).append(order('b', { cents: 1 }))).rejects.toThrow(
       /former name/,
     )

@@ -10,7 +10,14 @@ import { type NewEvent, verifyLinks } from '../../index.js'
 import { APPEND_CALL } from '../../src/log/calls.js'
 import { contextOf } from '../../src/store.js'
 import { gate } from '../cluster/nodes.js'
-import { encryptingStore, keys, payloads, secretOf, thrownBy } from '../helpers/encryption.js'
+import {
+  encryptingStore,
+  erasure,
+  keys,
+  payloads,
+  secretOf,
+  thrownBy,
+} from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -420,11 +427,13 @@ describe('an erasure', () => {
     allowWarnings('TETRALOG_SUBJECT')
     const { store, open } = await encryptingStore()
     const appending = store.append(['a', 'b', 'c'].map((subject) => secretOf(subject, subject)))
-    expect(await store.erase('a')).toEqual({ keys: 1 })
+    expect(await store.erase('a')).toEqual(erasure(1, 'undeclared'))
     await appending
     const before = await store.all().toArray()
-    expect(await store.erase(['a', 'b', 'b', 'never'])).toEqual({ keys: 1 })
-    expect(await store.erase([])).toEqual({ keys: 0 })
+    expect(await store.erase(['a', 'b', 'b', 'never'])).toEqual(
+      erasure(1, 'undeclared', 'unknownSubject'),
+    )
+    expect(await store.erase([])).toEqual(erasure(0))
     expect(payloads(before)).toEqual([undefined, undefined, 'c'])
     await store.close()
     const again = await open()

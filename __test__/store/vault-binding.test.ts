@@ -8,6 +8,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
 import { stores } from '../helpers/cleanup.js'
 import {
+  erasure,
   keys,
   memoryVault,
   payloads,
@@ -318,8 +319,11 @@ describe('a limited token', () => {
       code: 'ERR_CONDITION_FAILED',
     })
     const beforeErasure = await openStore(await backupOf(vault))
-    expect(await acme.erase('acme/2')).toEqual({ keys: 1, partlyChecked: true })
-    expect(await store.erase('acme/2')).toEqual({ keys: 0 })
+    expect(await acme.erase('acme/2')).toEqual({
+      ...erasure(1, 'limitedToken'),
+      partlyChecked: true,
+    })
+    expect(await store.erase('acme/2')).toEqual(erasure(0))
     await expect(
       connect(url, {
         token: signed({ tetralog: { right: 'append' } }),

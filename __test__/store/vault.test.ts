@@ -15,6 +15,7 @@ import { deafWay, filesWith, nodeOf } from '../cluster/nodes.js'
 import { stores } from '../helpers/cleanup.js'
 import {
   encryptingStore,
+  erasure,
   keys,
   memoryVault,
   payloads,
@@ -298,7 +299,7 @@ describe.each(
     }
     expect(await vaults[0]?.all().count()).toBe(20)
     await one.rewrap()
-    expect(await one.erase(subjects.slice(1))).toEqual({ keys: 19 })
+    expect(await one.erase(subjects.slice(1))).toEqual(erasure(19, 'undeclared'))
     await vi.waitFor(async () => {
       expect(payloads(await two.all().toArray()).filter(Boolean)).toEqual(['s0', 's0'])
     }, 20_000)

@@ -10,7 +10,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import { atEnd } from '../helpers/cleanup.js'
-import { keys, memoryVault, personal, register, secretOf } from '../helpers/encryption.js'
+import { erasure, keys, memoryVault, personal, register, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
@@ -138,5 +138,22 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
         readableEvents: [{ position: 0 }, { position: 1, members: ['city'] }, { position: 2 }],
       })
     })
+  })
+
+  test('a client of its server does not claim that an erasure is complete', async () => {
+    const entry = JSON.stringify(pathToFileURL(join(folderOf('fc519dbe'), 'dist/index.js')))
+    const code = `
+      const { Store } = await import(${entry})
+      console.log(JSON.stringify(await (await Store.memory()).serve({ port: 0 })))`
+    const child = spawn(process.execPath, ['--input-type=module', '-e', code], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    const exited = once(child, 'exit')
+    atEnd(() => (child.kill('SIGKILL') ? exited : Promise.resolve()))
+    const { url, token } = JSON.parse((await once(createInterface(child.stdout), 'line'))[0])
+    const encryption = { keys, vault: await memoryVault(), personal }
+    await using store = await Store.connect(url, { token, encryption } as never)
+    await register(store, 'a', 'ada')
+    expect(await store.erase('a')).toEqual(erasure(1, 'unchecked'))
   })
 })

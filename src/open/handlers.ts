@@ -12,7 +12,7 @@ import { consumerInfos } from '../features/consumers/info.js'
 import * as consumers from '../features/consumers/managing.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
-import { compactHere } from '../features/deletion/compact.js'
+import { compactHere, unpurgedHere } from '../features/deletion/compact.js'
 import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
 import { bindVault, readBinding, replaceBinding } from '../features/encryption/binding-record.js'
@@ -163,6 +163,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
   handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
   handleOnce(deletionCalls.UNDELETE, undeleteHere),
+  handle(deletionCalls.READ_UNPURGED, unpurgedHere),
   handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {
     const compacted = await compactHere(context, compaction, call)
     // If the result cannot be recorded, as on a full disk, a retry just compacts again.

@@ -120,6 +120,14 @@ export interface Erased {
    */
   readonly keys: number
   /**
+   * Whether the store has checked that no payload of a declared fact is left readable for these subjects: in its events,
+   * its saved states, its consumers, its files and its bucket. It cannot check names, tags, metadata, clear fields, other facts,
+   * other nodes, or copies that you have made.
+   */
+  readonly complete: boolean
+  /** Why the erasure is not complete. Resolve them, and call `erase()` again. Present only if there are any. */
+  readonly reasons?: readonly ErasureReason[]
+  /**
    * The number of the subjects' events that still have readable personal data, for example because they are older than
    * the declaration. It is `'unknown'` if the store could not be read. Present only if the erasure may be incomplete.
    */
@@ -143,6 +151,45 @@ export interface Erased {
    * expired events. Retention rules normally prevent this. Present only if there are any.
    */
   readonly lostStates?: readonly string[]
+}
+
+/** A reason why an erasure is not complete. */
+export interface ErasureReason {
+  /**
+   * - `'readable'`: events of the subjects are still readable. They are in `readableEvents` too.
+   * - `'noSubject'`: plaintext events of a declared fact name no subject, so they may be anybody's.
+   * - `'formerSubject'`: readable events name a subject only at the path of an earlier declaration.
+   * - `'savedStates'`: unencrypted saved states include expired events that may have been plaintext.
+   * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
+   * - `'needsCompaction'`: the files of the store or the vault still have removed data.
+   * - `'bucket'`: the bucket of the store or the vault still has purged data.
+   * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
+   * - `'deadLetters'`: a dead letter keeps the events in `append` from a consumer.
+   * - `'unknownSubject'`: a subject never had a key or an event, so it may be mistyped.
+   * - `'unrecorded'`: the store is read-only, so it would accept an older vault that still has the keys.
+   * - `'undeclared'`: no fact is declared as personal, so there was nothing to check against.
+   * - `'limitedToken'`: the token may not see everything that has to be checked.
+   * - `'unchecked'`: a check has failed, or the server is too old for it.
+   */
+  readonly code:
+    | 'readable'
+    | 'noSubject'
+    | 'formerSubject'
+    | 'savedStates'
+    | 'unreadableStates'
+    | 'needsCompaction'
+    | 'bucket'
+    | 'errorMessages'
+    | 'deadLetters'
+    | 'unknownSubject'
+    | 'unrecorded'
+    | 'undeclared'
+    | 'limitedToken'
+    | 'unchecked'
+  /** What is left, and what to do about it. */
+  readonly message: string
+  /** Up to 10,000 of the events concerned, for the first three codes. Only those of `'readable'` are surely the subjects'. */
+  readonly events?: readonly ReadableEvent[]
 }
 
 /** An event with personal data that {@link Store.erase} could not make unreadable. */

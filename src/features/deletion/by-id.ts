@@ -4,6 +4,7 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
 import { PlainReading } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -45,4 +46,29 @@ export async function withEntitiesOfIds(
     if (filter.entity !== undefined && unresolved.length > 1) return filter
     return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
   })
+}
+
+/** For each store, the position at which `positionOfOnly()` has last found an event. */
+const lastFound = new WeakMap<Session, number>()
+
+/**
+ * Returns the position of the only event that filters can match, if they name one entity and one id, and that event is
+ * visible. Ids have no index, so the search begins at the previous result. A loop over many events, oldest first, then
+ * reads their entity once.
+ */
+export async function positionOfOnly(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  window: Pick<Window, 'asOf' | 'signal'>,
+): Promise<number | undefined> {
+  const [filter] = filters
+  if (filters.length !== 1 || filter?.id?.length !== 1 || needsEntity(filter)) return undefined
+  const only = [{ entity: filter.entity, id: filter.id }] as CheckedFilter[]
+  const find = (from: number) =>
+    new LogQuery(session, only, { ...window, from, decrypt: false }).first()
+  const from = lastFound.get(session) ?? 0
+  // After a restore, the previous result may be beyond the end of the log.
+  const event = (from > 0 && (await find(from).catch(() => undefined))) || (await find(0))
+  if (event) lastFound.set(session, event.position)
+  return event?.position
 }

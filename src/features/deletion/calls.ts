@@ -82,6 +82,23 @@ export const COMPACT_DRY_RUN: typeof COMPACT = {
   lasts: 'long',
 }
 
+/** What past compactions have not removed yet. */
+export interface Unpurged {
+  /** Whether the last one had to leave old files behind. */
+  readonly hasFilesLeft: boolean
+  /**
+   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` by an option, or the store was
+   * `detached` from it.
+   */
+  readonly bucket: 'pending' | 'deferred' | 'detached' | undefined
+}
+
+export const READ_UNPURGED: CallDeclaration<undefined, Unpurged> = {
+  name: 'readUnpurged',
+  action: 'erase()',
+  right: 'read',
+}
+
 export const SET_RULE: CallDeclaration<CheckedRule, void> = {
   ...ADMIN_WRITE,
   name: 'setRule',

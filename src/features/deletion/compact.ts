@@ -17,9 +17,9 @@ import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
 import { runWithProgress } from '../../native/progress.js'
 import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
-import { COMPACT, COMPACT_DRY_RUN, type Compaction } from './calls.js'
+import { COMPACT, COMPACT_DRY_RUN, type Compaction, type Unpurged } from './calls.js'
 import type { DeletionContext } from './context.js'
-import { withBucketPurge } from './purge-bucket.js'
+import { owedPurge, withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
 
 interface PurgeOptions {
@@ -27,6 +27,9 @@ interface PurgeOptions {
   readonly signal?: AbortSignal | undefined
   readonly onProgress?: ((progress: Progress) => void) | undefined
 }
+
+/** For each engine, how many old files its last compaction could not remove. */
+const filesLeft = new WeakMap<object, number>()
 
 export async function compactStore(context: StoreContext, options: unknown): Promise<Compacted> {
   const fields = readFields(options ?? {}, 'options', ['dryRun', 'rekey', 'signal', 'onProgress'])
@@ -182,5 +185,12 @@ async function compactFiles(
     async () => {},
   )
   session.renewSource()
-  return parseJson(text) as Compacted
+  const compacted = parseJson(text) as Compacted
+  if (!dryRun) filesLeft.set(session.addon, compacted.filesLeft ?? 0)
+  return compacted
+}
+
+export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> {
+  const hasFilesLeft = (filesLeft.get(context.session.addon) ?? 0) > 0
+  return { hasFilesLeft, bucket: await owedPurge(context) }
 }

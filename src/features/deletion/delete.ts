@@ -35,7 +35,7 @@ import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
-import { withEntitiesOfIds } from './by-id.js'
+import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
 import {
   DELETE,
   DELETE_DRY_RUN,
@@ -152,7 +152,10 @@ async function hide(
     resolved?: readonly CheckedFilter[],
   ): Promise<Deleted> => {
     const append = await packing
-    const window = asOf === undefined ? {} : { asOf }
+    const whole = asOf === undefined ? {} : { asOf }
+    // An event that cannot be read must not prevent its removal.
+    const only = await positionOfOnly(session, filters, { ...whole, signal }).catch(() => undefined)
+    const window = only === undefined ? whole : { from: only, asOf: only }
     if (session.personal !== undefined)
       await checkRedaction(session, filters, parts, { ...window, signal })
     // An event that cannot be read must not prevent its redaction.

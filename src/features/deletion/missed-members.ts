@@ -22,7 +22,7 @@ export async function warnOfMissedMembers(
   session: Session,
   filters: readonly CheckedFilter[],
   members: readonly string[],
-  window: Pick<Window, 'asOf' | 'signal'>,
+  window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
   const problems = new Map<string, string>()
   const typos = new Map<string, string>()

@@ -43,7 +43,7 @@ export async function checkRedaction(
   session: Session,
   filters: readonly CheckedFilter[],
   { members, tags }: Pick<Removal, 'members' | 'tags'>,
-  window: Pick<Window, 'asOf' | 'signal'>,
+  window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
   const { personal } = session
   if (personal === undefined || members === null || members.includes(ENVELOPE_MEMBER)) return

@@ -11,6 +11,7 @@ import {
 } from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
 import type { PurgingCompaction } from '../../log/upload.js'
+import type { Unpurged } from './calls.js'
 
 export interface CompactionWithPurge<T> {
   readonly result: T
@@ -45,6 +46,12 @@ export async function withBucketPurge<T>(
     )
   }
   return { result: await compaction.compact(), purged: Promise.resolve() }
+}
+
+export async function owedPurge({ bucket, directory }: WriterContext): Promise<Unpurged['bucket']> {
+  if (bucket !== undefined) return bucket.owedPurge
+  const record = directory === undefined ? undefined : await readBucketRecord(directory)
+  return record?.purge ? 'detached' : record?.deferPurge && 'deferred'
 }
 
 function explain(directory: string | undefined, error: unknown): never {

@@ -9,6 +9,7 @@ import {
   limitExceeded,
 } from '../../base/errors.js'
 import { ERASURE_TAG } from '../../base/index-tags.js'
+import { MAX_TAGS } from '../../base/limits.js'
 import { demand } from '../../base/permissions.js'
 import { stringifyJson } from '../../base/platform.js'
 import { readFields } from '../../base/validate/options.js'
@@ -17,18 +18,14 @@ import { appendOnce } from '../../log/append/idempotency.js'
 import { checkSubject, encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Erased, NewEvent, Receipt } from '../../types/index.js'
-import { warnOfConsumers } from '../consumers/after-erasure.js'
 import { CHECK_ERASURE, MAX_CHECKED } from './calls.js'
+import { proveErasure } from './erasure-proof.js'
 import { KeyCache } from './key-cache.js'
 import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
-import { reportReadable } from './readable.js'
 import { inVault } from './vault.js'
-import { warnIfUnrecorded, warnOfUnknownSubjects } from './vault-warnings.js'
 
 const ERASE = 'erase()'
 const REWRAP = 'rewrap()'
-/** The engine's limit for one event, which it would enforce only after the subjects are erased. */
-const MAX_TAGS = 64
 
 /**
  * Marks subjects as erased, records that in the store, and destroys their keys. Marking comes first, so an event that
@@ -50,7 +47,7 @@ export async function erase(
   // An erasure may take long, so later calls do not wait for it. `close()` does.
   return await store.order.runBeside('\0vault', async () => {
     if (append !== undefined) await checkRecord(store, events, subjects)
-    if (subjects.length === 0) return { keys: 0 }
+    if (subjects.length === 0) return { keys: 0, complete: true }
     if (store.isLimited) await checkLimits(store, cache.gate.store.info.id, subjects, events)
     const vault = await cache.gate.forDestroying(ERASE)
     const unknown = new Set<string>()
@@ -69,14 +66,9 @@ export async function erase(
     ]).catch(throwAfterErasure)
     // These snapshots are unreadable, and only delay retention rules. If one stays, a later load replaces it.
     await removeErasedSnapshots(store, subjects).catch(() => {})
-    const readable = await reportReadable(store, subjects, (subject) => unknown.delete(subject))
-    warnOfUnknownSubjects(cache.gate, listed, unknown)
-    warnIfUnrecorded(store)
-    if (readable.readable !== 'unknown') await warnOfConsumers(store, subjects, receipt)
     return {
       keys,
-      ...readable,
-      ...(store.isLimited && store.session.personal && { partlyChecked: true }),
+      ...(await proveErasure(store, cache.gate, { subjects: listed, unknown, receipt })),
       ...(receipt && { receipt }),
       ...(lostStates.length > 0 && { lostStates }),
     }
@@ -108,6 +100,7 @@ function withErasureTag(event: unknown): unknown {
   if (!isRecord(event)) return event
   const { tags = [] } = event as { readonly tags?: unknown }
   if (!Array.isArray(tags) || tags.includes(ERASURE_TAG)) return event
+  // The engine would enforce its limit only after the subjects are erased.
   if (new Set(tags).size >= MAX_TAGS)
     throw limitExceeded('options.append', 'tags', MAX_TAGS - 1, tags.length)
   return withFields(event, { tags: [...tags, ERASURE_TAG] })

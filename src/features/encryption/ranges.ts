@@ -25,3 +25,11 @@ export const longest = (ranges: readonly Range[], count: number): Range[] =>
 
 export const overlap = (ones: readonly Range[], others: readonly Range[]): boolean =>
   ones.some((one) => others.some((other) => one[0] < other[1] && other[0] < one[1]))
+
+/** Returns the positions that are in both lists. */
+export const common = (ones: readonly Range[], others: readonly Range[]): Range[] =>
+  union(
+    union(ones).flatMap((one) =>
+      others.map((other): Range => [Math.max(one[0], other[0]), Math.min(one[1], other[1])]),
+    ),
+  )

@@ -1,18 +1,18 @@
 // Finds what an erasure has left readable: the subjects' events of personal facts that are plaintext, have a protected
 // field in the clear, or are encrypted under another subject's key.
 
-import { isRecord, messageOf } from '../../base/describe.js'
+import { isRecord } from '../../base/describe.js'
 import { isUnknownCall } from '../../base/error-data.js'
-import { warn } from '../../base/warnings.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
 import type { PersonalData } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { allSubjectPaths, declaredSubjects, namedSubject } from '../../log/read/subjects.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
-import type { Erased, ReadableEvent, RecordedEvent } from '../../types/index.js'
+import type { Deletion, ReadableEvent, RecordedEvent } from '../../types/index.js'
 import { deletionReading } from '../deletion/deletions.js'
 import {
   ADD_ENCRYPTED_RANGES,
@@ -21,67 +21,62 @@ import {
 } from './declaration-calls.js'
 import { readDeclaration } from './declaration-record.js'
 import { MAX_RANGES, protectionOf } from './encrypted-ranges.js'
-import { gapsBetween, longest, overlap, type Range } from './ranges.js'
+import { PlainStates } from './plain-states.js'
+import { common, gapsBetween, longest, overlap, type Range } from './ranges.js'
 
-/** How many events the result lists, and how many the warning names. */
-const [LISTED, NAMED] = [10_000, 10]
+/** How many events of each kind the result lists. */
+const LISTED = 10_000
 /** Up to this many subjects are looked up by their entities. */
 const ENTITIES = 1024
 /** Unprotected events that are closer than this share a range. */
 const NEAR = 1024
 
-type Readable = Pick<Erased, 'readable' | 'readableEvents' | 'needsCompaction'>
+export class FoundEvents {
+  count = 0
+  readonly listed: ReadableEvent[] = []
 
-/** Never rejects, because the subjects are already erased. `onFound` gets the subject of each readable event. */
-export async function reportReadable(
-  store: StoreContext,
-  subjects: readonly string[],
-  onFound: (subject: string) => void,
-): Promise<Readable> {
-  const search = new ReadableSearch(store, subjects)
-  try {
-    await search.run()
-  } catch (error) {
-    const message = `erase() has destroyed the keys, but could not check whether events of its subjects are still readable. Call it again when this is resolved: ${messageOf(error)}`
-    warn('TETRALOG_STILL_READABLE', message)
-    return { readable: 'unknown' }
+  add(event: RecordedEvent, members: readonly string[] | undefined): void {
+    if (++this.count > LISTED) return
+    const { position, id, entity, fact, contentType } = event
+    const isWhole = contentType === ENVELOPE_TYPE
+    this.listed.push({ position, id, entity, fact, members: isWhole ? undefined : members })
   }
-  for (const subject of search.found) onFound(subject)
-  const { count, events } = search
-  if (search.ofFormerSubject.size > 0)
-    warn(
-      'TETRALOG_STILL_READABLE',
-      'erase() has destroyed the keys, but readable events name its subjects at the path of an earlier declaration.',
-    )
-  if (count === 0) return search.needsCompaction ? { needsCompaction: true } : {}
-  events.sort((one, other) => one.position - other.position)
-  const named = events
-    .slice(0, NAMED)
-    .map(({ fact, entity, position }) => `'${fact}' of '${entity}' at position ${position}`)
-  warn(
-    'TETRALOG_STILL_READABLE',
-    `erase() has destroyed the keys, but ${count === 1 ? '1 event still has' : `${count} events still have`} readable personal data: ${named.join(', ')}${count > NAMED ? ' and more' : ''}. Redact the events in the result's readableEvents, and compact the store.`,
-  )
-  return { readable: count, readableEvents: events }
 }
 
-class ReadableSearch {
-  count = 0
-  needsCompaction = false
-  readonly events: ReadableEvent[] = []
+/** Where the log has events that no read returns as they were stored. */
+interface RemovedRanges {
+  /** Until a compaction, these are still in the files. */
+  readonly hidden: Range[]
+  /** Saved states may still include these. */
+  readonly expired: Range[]
+  /** Deletions and redactions that a compaction has purged. */
+  readonly purged: Range[]
+}
+
+export class ReadableSearch {
+  readonly readable = new FoundEvents()
+  /** Plaintext that may be anybody's. */
+  readonly withoutSubject = new FoundEvents()
+  /** Events that name a subject only at a former path. The present declaration gives them to somebody else. */
+  readonly ofFormerSubject = new FoundEvents()
+  readonly states: PlainStates
+  /** The subjects that readable events have. */
   readonly found = new Set<string>()
-  /** Readable events that name a subject only at a former path. They belong to somebody else now, so they are not listed. */
-  readonly ofFormerSubject = new Set<RecordedEvent>()
+  needsCompaction = false
+  /** Whether a compaction has purged events that may have been plaintext. */
+  hasPurgedPlaintext = false
   readonly #store: StoreContext
   readonly #subjects: ReadonlySet<string>
 
   constructor(store: StoreContext, subjects: readonly string[]) {
     this.#store = store
     this.#subjects = new Set(subjects)
+    this.states = new PlainStates(store)
   }
 
-  async run(): Promise<void> {
-    const { session, info, state, queue, isLimited, maySaveState, writer } = this.#store
+  /** Set `keepsPurged` if the bucket may still have purged events. */
+  async run(keepsPurged: boolean): Promise<void> {
+    const { session, info, state, queue, maySaveState, writer } = this.#store
     const refuseOtherLog = session.guardLog()
     const head = await newestPosition(session)
     // No writer tells a read-only store of new declarations.
@@ -90,7 +85,7 @@ class ReadableSearch {
     const { personal, native } = session
     if (personal === undefined) return
     const { deletionEpoch, expiries } = native
-    let hidden: Range[] | undefined
+    let removed: RemovedRanges | undefined
     for (const [fact, stored] of personal.facts) {
       const own = personal.own.get(fact)
       const protection = protectionOf(fact, own ? personal.history.tightened(fact, own) : stored)
@@ -99,50 +94,57 @@ class ReadableSearch {
       const hasOneSubject = present.length + former.length === 1
       const ranges = gapsBetween(hasOneSubject ? await this.#encryptedRanges(protection) : [], head)
       if (ranges.length === 0) continue
-      const unprotected = await this.#searchFact(personal, protection, ranges)
-      hidden ??= isLimited ? [] : await this.#hiddenRanges()
+      const isByEntity =
+        this.#subjects.size <= ENTITIES &&
+        allSubjectPaths(personal, fact).every(([part]) => part === 'entity')
+      const entities = isByEntity ? [...this.#subjects] : undefined
+      const filter = {
+        fact: [fact],
+        ...(entities && { entity: entities.map((exact) => ({ exact })) }),
+      }
+      const unprotected = await this.#searchFact(personal, protection, filter, ranges)
+      removed ??= await this.#removedRanges()
+      const { hidden, expired, purged } = removed
       this.needsCompaction ||= overlap(hidden, ranges)
+      this.hasPurgedPlaintext ||= overlap(purged, ranges)
+      if (overlap([...expired, ...purged], ranges))
+        await this.states.search(fact, entities, common(expired, ranges))
       refuseOtherLog()
-      if (
-        !unprotected ||
-        !hasOneSubject ||
-        !maySaveState ||
-        native.deletionEpoch !== deletionEpoch ||
-        native.expiries !== expiries
-      )
-        continue
-      const encrypted = longest(gapsBetween([...unprotected, ...hidden], head), MAX_RANGES)
+      const isChanged = native.deletionEpoch !== deletionEpoch || native.expiries !== expiries
+      if (isByEntity || !hasOneSubject || !maySaveState || isChanged) continue
+      // Later erasures must not skip the ranges of removed events while those may have copies.
+      const { withExpired, unreadable } = this.states
+      const unknown = [
+        ...unprotected,
+        ...hidden,
+        ...(withExpired.size + unreadable.size > 0 ? expired : []),
+        ...(keepsPurged || unreadable.size > 0 ? purged : []),
+      ]
+      const encrypted = longest(gapsBetween(unknown, head), MAX_RANGES)
       // The record only saves work, so its failure is of no concern to the caller.
       await writer.call(ADD_ENCRYPTED_RANGES, { ...protection, ranges: encrypted }).catch(() => {})
     }
   }
 
-  /** Returns the ranges with anybody's unprotected events, unless it has read only the subjects' own streams. */
+  /** Returns the ranges with anybody's unprotected events among those that match the filter. */
   async #searchFact(
     personal: PersonalData,
     protection: Protection,
+    filter: CheckedFilter,
     ranges: readonly Range[],
-  ): Promise<Range[] | undefined> {
+  ): Promise<Range[]> {
     const paths = allSubjectPaths(personal, protection.fact)
     const { present, former } = declaredSubjects(personal, protection.fact)
-    const isByEntity = this.#subjects.size <= ENTITIES && paths.every(([part]) => part === 'entity')
-    const filter = {
-      fact: [protection.fact],
-      ...(isByEntity && { entity: Array.from(this.#subjects, (exact) => ({ exact })) }),
-    }
     // An envelope that is sealed for another subject may name the declared one only inside.
     const decrypt = [...present, ...former].flat().some(([part]) => part === 'payload')
     const unprotected: [number, number][] = []
     for (const [after, asOf] of ranges) {
-      for await (const event of new LogQuery(this.#store.session, [filter], {
-        after,
-        asOf,
-        decrypt,
-      })) {
+      const window = { after, asOf, decrypt }
+      for await (const event of new LogQuery(this.#store.session, [filter], window)) {
         const { position, subject } = event
         const fields = exposedFields(event, protection)
-        const named = present.flatMap((one) => namedSubject(event, one) ?? [])
-        if (named.length === 0) named.push(...[namedSubject(event, paths) ?? []].flat())
+        let named = present.flatMap((one) => namedSubject(event, one) ?? [])
+        if (named.length === 0) named = [namedSubject(event, paths) ?? []].flat()
         const namedBefore = former.flatMap((one) => namedSubject(event, one) ?? [])
         const isForOther = (one: string) => subject !== undefined && one !== subject
         const hasOtherKey =
@@ -152,14 +154,16 @@ class ReadableSearch {
         const last = unprotected.at(-1)
         if (last !== undefined && position - last[1] < NEAR) last[1] = position
         else unprotected.push([position - 1, position])
-        const owners = [...named, subject]
+        const members = fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields
+        const owners = subject === undefined ? named : [...named, subject]
         if (this.#isAmong(owners)) {
-          for (const one of owners) if (one !== undefined) this.found.add(one)
-          this.#add(event, fields && hasOtherKey ? [...fields, ENVELOPE_MEMBER] : fields)
-        } else if (this.#isAmong(namedBefore)) this.ofFormerSubject.add(event)
+          for (const one of owners) this.found.add(one)
+          this.readable.add(event, members)
+        } else if (this.#isAmong(namedBefore)) this.ofFormerSubject.add(event, members)
+        else if (owners.length === 0) this.withoutSubject.add(event, members)
       }
     }
-    return isByEntity ? undefined : unprotected
+    return unprotected
   }
 
   async #encryptedRanges(protection: Protection): Promise<readonly Range[]> {
@@ -169,36 +173,25 @@ class ReadableSearch {
       .catch((error: unknown) => (isUnknownCall(error) ? [] : Promise.reject(error)))
   }
 
-  #isAmong(subjects: readonly (string | undefined)[]): boolean {
-    return subjects.some((subject) => subject !== undefined && this.#subjects.has(subject))
+  #isAmong(subjects: readonly string[]): boolean {
+    return subjects.some((subject) => this.#subjects.has(subject))
   }
 
   async #isErased(subject: string): Promise<boolean> {
     return (await this.#store.session.keys?.fetch([subject]))?.[0]?.isErased === true
   }
 
-  #add(
-    { position, id, entity, fact, contentType }: RecordedEvent,
-    members: readonly string[] | undefined,
-  ): void {
-    if (++this.count > LISTED) return
-    this.events.push({
-      position,
-      id,
-      entity,
-      fact,
-      members: contentType === ENVELOPE_TYPE ? undefined : members,
-    })
-  }
-
-  /** Until a compaction, hidden events are still in the files, and no read can tell whether they are plaintext. */
-  async #hiddenRanges(): Promise<Range[]> {
-    const hidden: Range[] = []
-    for await (const { compacted, firstPosition, lastPosition } of deletionReading(this.#store)) {
-      if (!compacted && firstPosition !== undefined)
-        hidden.push([firstPosition - 1, lastPosition as number])
+  async #removedRanges(): Promise<RemovedRanges> {
+    const deletions = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
+    const rangesOf = (isWanted: (deletion: Deletion) => boolean): Range[] =>
+      deletions
+        .filter((one) => one.firstPosition !== undefined && isWanted(one))
+        .map((one) => [(one.firstPosition as number) - 1, one.lastPosition as number])
+    return {
+      hidden: rangesOf(({ compacted }) => !compacted),
+      expired: rangesOf(({ kind }) => kind === 'retention'),
+      purged: rangesOf(({ kind, compacted }) => compacted && kind !== 'retention'),
     }
-    return hidden
   }
 }
 

@@ -9,8 +9,6 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { VaultGate } from './gate.js'
 
-/** How many indexes a warning lists. */
-const LISTED = 10
 const ADDRESS = /[^\s@]@[\w.-]+\.[a-z]{2,}\b/i
 const warnedOfAddress = new WeakSet<VaultGate>()
 
@@ -43,34 +41,6 @@ export function warnIfAddress(gate: VaultGate, subject: string): void {
   warn(
     'TETRALOG_SUBJECT',
     'The subject of an encrypted event looks like an e-mail address. Subjects are not encrypted, and stay in the store and the vault after an erasure. Use an opaque id instead.',
-  )
-}
-
-export function warnOfUnknownSubjects(
-  gate: VaultGate,
-  subjects: readonly string[],
-  unknown: ReadonlySet<string>,
-): void {
-  if (unknown.size === 0) return
-  const names = subjects.flatMap((subject, nth) =>
-    unknown.has(subject) ? [`subjects[${nth}]`] : [],
-  )
-  const more = names.length > LISTED ? ` and ${names.length - LISTED} more` : ''
-  const which = subjects.length === 1 ? 'its subject' : names.slice(0, LISTED).join(', ') + more
-  const why = gate.isReplacement
-    ? 'never had a key, or lost it with the former vault'
-    : 'never had a key'
-  warn(
-    'TETRALOG_SUBJECT',
-    `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows.`,
-  )
-}
-
-export function warnIfUnrecorded({ info, permission }: StoreContext): void {
-  if (!info.readOnly && permission?.() !== 'read') return
-  warn(
-    'TETRALOG_VAULT',
-    'erase() has destroyed the keys, but may not write to the store, which would therefore accept an older backup of the vault that still has them. Repeat the call on a writable store.',
   )
 }
 

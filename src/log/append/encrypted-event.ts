@@ -2,7 +2,8 @@
 // come from the declaration of its fact if there is one, and otherwise from the event's `encrypt` option.
 
 import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
+import { invalidArgument, limitExceeded } from '../../base/errors.js'
+import { MAX_TAGS } from '../../base/limits.js'
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
 import { memberPath } from '../codec/json.js'
 import {
@@ -145,8 +146,20 @@ export function indexTagsOf(
   const tags = searchable.map((name) => index.markerOf(name))
   for (const field of fields) {
     if (!searchable.includes(field.name)) continue
-    for (const value of searchableValuesOf(field, event))
-      for (const name of namesOf(declared, field.name)) tags.push(index.entryOf(name, value))
+    const [values, names] = [
+      new Set(searchableValuesOf(field, event)),
+      namesOf(declared, field.name),
+    ]
+    // Hashing is slow, so the limit is checked first.
+    const count = tags.length + values.size * names.length
+    if (count > MAX_TAGS)
+      throw limitExceeded(
+        memberPath(`${event.argument}.payload`, [field.name]),
+        'tags',
+        MAX_TAGS,
+        count,
+      )
+    for (const value of values) for (const name of names) tags.push(index.entryOf(name, value))
   }
   return tags
 }

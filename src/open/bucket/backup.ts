@@ -274,6 +274,11 @@ class ThreadBackup implements BucketBackup {
     this.#record = record
   }
 
+  get owedPurge(): BucketBackup['owedPurge'] {
+    if (this.#record.purge && !this.#isPurged) return 'pending'
+    return this.#record.deferPurge && 'deferred'
+  }
+
   get #isPurged(): boolean {
     const isDone = this.#purges > 0 && this.#status.purged === this.#purges
     return this.#record.purge && isDone && this.#compactions === 0

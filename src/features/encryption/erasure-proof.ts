@@ -1,0 +1,261 @@
+// Decides whether an erasure is complete. It is so only if every check has run and found nothing, so a check that fails, or
+// that a token or a server does not allow, is a reason like any finding.
+
+import { messageOf } from '../../base/describe.js'
+import { isUnknownCall } from '../../base/error-data.js'
+import { hasCode } from '../../base/errors.js'
+import { warn } from '../../base/warnings.js'
+import type { StoreContext } from '../../log/context.js'
+import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
+import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
+import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
+import type { VaultGate } from './gate.js'
+import { type FoundEvents, ReadableSearch } from './readable.js'
+
+/** How many findings a message names. */
+const NAMED = 10
+
+export interface Erasure {
+  /** The subjects as the caller has listed them. */
+  readonly subjects: readonly string[]
+  /** Those of which the vault had never heard. */
+  readonly unknown: ReadonlySet<string>
+  readonly receipt: Receipt | undefined
+}
+
+/** Never rejects, because the subjects are already erased. */
+export async function proveErasure(
+  store: StoreContext,
+  gate: VaultGate,
+  { subjects, unknown, receipt }: Erasure,
+): Promise<Omit<Erased, 'keys'>> {
+  const reasons = new Reasons()
+  const search = new ReadableSearch(store, subjects)
+  if (store.isLimited) reasons.addLimitedToken()
+  const [ofStore, ofVault] = await Promise.all([
+    unpurgedIn(store, 'store', reasons),
+    unpurgedIn(gate.store, 'vault', reasons),
+  ])
+  const isSearched = await reasons.check('whether events of its subjects are readable', () =>
+    search.run(ofStore === undefined || ofStore.bucket !== undefined),
+  )
+  if (isSearched) addFindings(reasons, store, search)
+  addUnpurged(reasons, search, ofStore, ofVault)
+  addUnknownSubjects(reasons, gate, subjects, (one) => unknown.has(one) && !search.found.has(one))
+  if (store.info.readOnly || store.permission?.() === 'read') {
+    const message =
+      'This process may not write to the store, which would therefore accept an older backup of the vault that still has the keys. Repeat the call on a writable store.'
+    reasons.addAndWarn({ code: 'unrecorded', message }, 'TETRALOG_VAULT')
+  }
+  if (isSearched)
+    await reasons.check('the dead letters of consumers', () =>
+      addConsumers(reasons, store, subjects, receipt),
+    )
+  const { count, listed } = search.readable
+  return {
+    complete: reasons.all.length === 0,
+    ...(reasons.all.length > 0 && { reasons: reasons.all }),
+    ...(!isSearched && { readable: 'unknown' }),
+    ...(isSearched && count > 0 && { readable: count, readableEvents: listed }),
+    ...(isSearched && count === 0 && search.needsCompaction && { needsCompaction: true }),
+    ...(store.isLimited && store.session.personal && { partlyChecked: true }),
+  }
+}
+
+class Reasons {
+  readonly all: ErasureReason[] = []
+
+  add(code: ErasureReason['code'], message: string): void {
+    if (!this.all.some((one) => one.message === message)) this.all.push({ code, message })
+  }
+
+  /** For what a program must not overlook, even if it ignores the result. */
+  addAndWarn(
+    reason: ErasureReason,
+    code: Parameters<typeof warn>[0] = 'TETRALOG_STILL_READABLE',
+  ): void {
+    this.all.push(reason)
+    warn(code, `erase() has destroyed the keys, but is not complete. ${reason.message}`)
+  }
+
+  addLimitedToken(): void {
+    this.add(
+      'limitedToken',
+      'A token for the store or the vault may not see everything that has to be checked. Repeat the call with tokens that have no limits.',
+    )
+  }
+
+  /** Runs a check, and returns whether it has come to an end. */
+  async check(what: string, work: () => Promise<unknown>): Promise<boolean> {
+    try {
+      await work()
+      return true
+    } catch (error) {
+      if (hasCode(error, 'ERR_FORBIDDEN')) this.addLimitedToken()
+      else if (isUnknownCall(error))
+        this.add(
+          'unchecked',
+          `A process of an earlier release is the writer, so erase() could not check ${what}. Upgrade it, and call erase() again.`,
+        )
+      else {
+        const message = `It could not check ${what}. Call it again when this is resolved: ${messageOf(error)}`
+        this.addAndWarn({ code: 'unchecked', message })
+      }
+      return false
+    }
+  }
+}
+
+async function unpurgedIn(
+  { isLimited, writer }: StoreContext,
+  name: string,
+  reasons: Reasons,
+): Promise<Unpurged | undefined> {
+  let unpurged: Unpurged | undefined
+  if (isLimited) reasons.addLimitedToken()
+  else
+    await reasons.check(`whether the ${name} has finished its purges`, async () => {
+      unpurged = await writer.call(READ_UNPURGED, undefined)
+    })
+  return unpurged
+}
+
+const listOf = (names: readonly string[], count = names.length): string =>
+  names.slice(0, NAMED).join(', ') + (count > NAMED ? ' and more' : '')
+
+function addFindings(reasons: Reasons, { session }: StoreContext, search: ReadableSearch): void {
+  const addEvents = (
+    code: ErasureReason['code'],
+    { count, listed: events }: FoundEvents,
+    problem: string,
+    advice: string,
+  ): void => {
+    if (count === 0) return
+    events.sort((one, other) => one.position - other.position)
+    const names = events
+      .slice(0, NAMED)
+      .map(({ fact, entity, position }) => `'${fact}' of '${entity}' at position ${position}`)
+    const message = `${count === 1 ? '1 event has' : `${count} events have`} ${problem}: ${listOf(names, count)}. ${advice}`
+    reasons.addAndWarn({ code, message, events })
+  }
+  if (!session.personal?.facts.size)
+    reasons.add(
+      'undeclared',
+      'No fact is declared as personal, so erase() cannot tell whether any event has the data in plaintext. Declare those facts in encryption.personal, and call it again.',
+    )
+  addEvents(
+    'readable',
+    search.readable,
+    'personal data that is still readable',
+    "Redact the events in the result's readableEvents, and compact the store.",
+  )
+  addEvents(
+    'noSubject',
+    search.withoutSubject,
+    'personal data in plaintext, but no subject',
+    "They may be anybody's. Add the subject's field to them in upcast, or redact them and compact the store.",
+  )
+  addEvents(
+    'formerSubject',
+    search.ofFormerSubject,
+    'readable data, and a subject of this erasure at the path of an earlier declaration',
+    'If they are about that person, redact them and compact the store. If that path was a mistake, call stopEncrypting() and declare the fact again.',
+  )
+  const { withExpired, unreadable } = search.states
+  if (withExpired.size > 0)
+    reasons.addAndWarn({
+      code: 'savedStates',
+      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Redact or delete their events, save again without the data those states that you need, and compact the store.`,
+    })
+  if (unreadable.size > 0)
+    reasons.addAndWarn({
+      code: 'unreadableStates',
+      message: `Saved states may have the data, and this runtime cannot read their format: ${listOf([...unreadable])}. Compact the store and call erase() again, both with the runtime that has saved them.`,
+    })
+}
+
+function addUnpurged(
+  reasons: Reasons,
+  search: ReadableSearch,
+  ofStore: Unpurged | undefined,
+  ofVault: Unpurged | undefined,
+): void {
+  if (search.needsCompaction)
+    reasons.add(
+      'needsCompaction',
+      'The files still have deleted, redacted or expired events that may be plaintext. Compact the store.',
+    )
+  if (ofStore?.hasFilesLeft)
+    reasons.add(
+      'needsCompaction',
+      'The last compaction could not remove old files that were in use. Compact the store again when no read and no other process uses them.',
+    )
+  if (ofVault?.hasFilesLeft)
+    reasons.add(
+      'needsCompaction',
+      'Old files of the vault still have the keys, because they were in use. Call erase() again when no read and no other process uses them.',
+    )
+  for (const [name, unpurged] of [
+    ['store', ofStore],
+    ['vault', ofVault],
+  ] as const)
+    if (unpurged?.bucket === 'detached')
+      reasons.add(
+        'bucket',
+        `The ${name} was compacted without its bucket, which still has the purged data. Open it with the option bucket.`,
+      )
+  // The vault's compaction has waited for its own purge, which is never deferred.
+  if (ofStore?.bucket === 'pending')
+    reasons.add(
+      'bucket',
+      "The store's bucket still has data that a compaction has purged. Call compact(), which waits for the bucket.",
+    )
+  if (ofStore?.bucket === 'deferred' && search.hasPurgedPlaintext)
+    reasons.add(
+      'bucket',
+      "With deferPurge, the store's restore points may still have purged plaintext. Open the store once without that option, compact it, and call erase() again.",
+    )
+}
+
+/** The message quotes no subject, because a mistaken one may be a name or an address. */
+function addUnknownSubjects(
+  reasons: Reasons,
+  gate: VaultGate,
+  subjects: readonly string[],
+  isUnknown: (subject: string) => boolean,
+): void {
+  const names = subjects.flatMap((one, nth) => (isUnknown(one) ? [`subjects[${nth}]`] : []))
+  if (names.length === 0) return
+  const more = names.length > NAMED ? ` and ${names.length - NAMED} more` : ''
+  const which = subjects.length === 1 ? 'its subject' : names.slice(0, NAMED).join(', ') + more
+  const why = gate.isReplacement
+    ? 'never had a key, or lost it with the former vault'
+    : 'never had a key'
+  const message = `It has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, repeat the call.`
+  reasons.addAndWarn({ code: 'unknownSubject', message }, 'TETRALOG_SUBJECT')
+}
+
+async function addConsumers(
+  reasons: Reasons,
+  store: StoreContext,
+  subjects: readonly string[],
+  receipt: Receipt | undefined,
+): Promise<void> {
+  const firstOf = async (findings: AsyncIterable<string>): Promise<string> => {
+    const found: string[] = []
+    for await (const one of findings) if (found.push(one) > NAMED) break
+    return listOf(found)
+  }
+  const errors = await firstOf(plaintextErrors(store, new Set(subjects)))
+  if (errors)
+    reasons.addAndWarn({
+      code: 'errorMessages',
+      message: `Consumers have error messages in plaintext for events of its subjects: ${errors}. Retry or skip those events, and compact the store.`,
+    })
+  const blocking = receipt && (await firstOf(blockingKeys(store, receipt)))
+  if (blocking)
+    reasons.addAndWarn({
+      code: 'deadLetters',
+      message: `Dead letters keep its event from reaching consumers that may have to delete copies: ${blocking}. Retry or skip them.`,
+    })
+}
