@@ -180,7 +180,9 @@ describe('a changed subject', () => {
     const open = await releases()
     await (await open(BY_ORDER)).append(shipped('order:1'))
     await open(BY_CUSTOMER)
-    expect(await warningsOf('TETRALOG_DECLARATION', () => open(BY_ORDER))).toEqual([
+    // Over a connection, the server of the test warns too.
+    const warnings = new Set(await warningsOf('TETRALOG_DECLARATION', () => open(BY_ORDER)))
+    expect([...warnings]).toEqual([
       expect.stringContaining("a newer declaration has the subject 'payload.customer'"),
     ])
     const job = await open({})

@@ -323,7 +323,7 @@ describe('a limited token', () => {
       ...erasure(1, 'limitedToken'),
       partlyChecked: true,
     })
-    expect(await store.erase('acme/2')).toEqual(erasure(0))
+    expect(await store.erase('acme/2')).toEqual(erasure(0, 'undeclared'))
     await expect(
       connect(url, {
         token: signed({ tetralog: { right: 'append' } }),
