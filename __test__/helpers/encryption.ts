@@ -1,5 +1,12 @@
 // Stores with a vault.
-import { generateKey, type RecordedEvent, Store, type StoreOptions } from '../../index.js'
+import { expect } from 'vitest'
+import {
+  type ErasureReason,
+  generateKey,
+  type RecordedEvent,
+  Store,
+  type StoreOptions,
+} from '../../index.js'
 import { stores } from './cleanup.js'
 import { openStore, temporaryFolder } from './stores.js'
 
@@ -18,6 +25,18 @@ export async function encryptingStore(options: StoreOptions = {}) {
   return { store: await open(), vault, path, open }
 }
 
+/** Returns a function that opens one store again and again. Without a declaration, it has no keys. */
+export async function releases() {
+  const [path, vault] = [temporaryFolder(), await memoryVault()]
+  let store: Store | undefined
+  return async (personal?: object, more: object = {}) => {
+    await store?.close()
+    const encryption = personal && { keys, vault, personal }
+    store = await openStore(path, { durability: 'none', encryption, ...more } as never)
+    return store
+  }
+}
+
 /** An event whose whole payload is encrypted. */
 export const secretOf = (
   subject: string,
@@ -28,6 +47,13 @@ export const secretOf = (
   fact: 'f',
   payload,
   encrypt: { subject },
+})
+
+/** The result of an erasure that has these reasons for being incomplete, or none. */
+export const erasure = (keys: number, ...codes: ErasureReason['code'][]) => ({
+  keys,
+  complete: codes.length === 0,
+  ...(codes.length > 0 && { reasons: codes.map((code) => expect.objectContaining({ code })) }),
 })
 
 export const payloads = (events: readonly (RecordedEvent | undefined)[]): unknown[] =>

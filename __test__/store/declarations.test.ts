@@ -3,23 +3,12 @@ import { randomUUID } from 'node:crypto'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import * as z from 'zod'
 import type { Store } from '../../index.js'
+import { RULE_DRY_RUN } from '../../src/features/deletion/calls.js'
 import { READ_ENCRYPTED_RANGES } from '../../src/features/encryption/declaration-calls.js'
 import { contextOf } from '../../src/store.js'
-import { keys, memoryVault } from '../helpers/encryption.js'
+import { erasure, releases } from '../helpers/encryption.js'
 import { openStore, positions, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
-
-/** Returns a function that opens one store again and again. Without a declaration, it has no keys. */
-async function releases() {
-  const [path, vault] = [temporaryFolder(), await memoryVault()]
-  let store: Store | undefined
-  return async (personal?: object, more: object = {}) => {
-    await store?.close()
-    const encryption = personal && { keys, vault, personal }
-    store = await openStore(path, { durability: 'none', encryption, ...more } as never)
-    return store
-  }
-}
 
 const fact = 'placed'
 const subject = 'payload.customer'
@@ -102,8 +91,8 @@ describe('a process that does not declare a fact', () => {
     await store.stopEncrypting(fact)
     await store.append(order('a'))
     const count = () => store.query({ fact, payload: { phone: '555' } }).count()
-    expect(await warningsOf('TETRALOG_FIELD_ENCRYPTED', count)).toHaveLength(1)
-    expect(await (await open({})).erase('a')).toEqual({ keys: 0 })
+    expect(await count()).toBe(1)
+    expect(await (await open({})).erase('a')).toEqual(erasure(0, 'undeclared', 'unknownSubject'))
     allowWarnings('TETRALOG_STILL_READABLE')
     expect(await (await open(STRICT)).erase('a')).toMatchObject({ readable: 1 })
   })
@@ -148,10 +137,13 @@ describe('erase()', () => {
     })
     for (const { entity, id, members } of result.readableEvents ?? [])
       await store.redact({ entity, id }, { members })
-    expect(await store.erase('a')).toEqual({ keys: 0, needsCompaction: true })
+    expect(await store.erase('a')).toEqual({
+      ...erasure(0, 'needsCompaction'),
+      needsCompaction: true,
+    })
     allowFilesLeft()
     await store.compact()
-    expect(await store.erase('a')).toEqual({ keys: 0 })
+    expect(await store.erase('a')).toEqual(erasure(0))
     const erase = async () =>
       expect(await store.erase('only')).toMatchObject({ keys: 0, readable: 1 })
     expect((await warningsOf('TETRALOG_STILL_READABLE', erase)).at(-1)).toMatch(
@@ -169,7 +161,7 @@ describe('erase()', () => {
     expect(await store.erase('a')).toMatchObject({
       readableEvents: [{ position: 0, members: undefined }],
     })
-    expect(await store.erase(['a', 'order:a'])).toEqual({ keys: 1 })
+    expect(await store.erase(['a', 'order:a'])).toEqual(erasure(1))
   })
 
   test('lists a copied envelope of another subject', async () => {
@@ -192,7 +184,9 @@ describe('erase()', () => {
     await open({ placed: { subject: 'payload.agent' } })
     const store = await open(STRICT)
     await store.append(order('a', { agent: 'b' }))
-    expect(await store.erase('b')).toEqual({ keys: 0 })
+    expect(await store.erase('b')).toEqual(erasure(0, 'formerSubject', 'unknownSubject'))
+    await (await open()).stopEncrypting(fact)
+    expect(await (await open(STRICT)).erase('b')).toEqual(erasure(0))
   })
 
   test('skips what the writer has checked, and what an earlier erasure has read', async () => {
@@ -203,7 +197,7 @@ describe('erase()', () => {
     const store = await open(STRICT)
     await store.append(order('c'))
     expect(await rangesOf(store)).toEqual([[1, 3]])
-    expect(await store.erase('c')).toEqual({ keys: 1 })
+    expect(await store.erase('c')).toEqual(erasure(1))
     expect(await rangesOf(store)).toEqual([[0, 3]])
   })
 
@@ -231,7 +225,7 @@ describe('erase()', () => {
           : call(declared, ...rest),
       )
     onTestFinished(() => spy.mockRestore())
-    expect(await store.erase('a')).toEqual({ keys: 1, readable: 'unknown' })
+    expect(await store.erase('a')).toEqual({ ...erasure(1, 'unchecked'), readable: 'unknown' })
   })
 })
 
@@ -281,7 +275,7 @@ describe('a renamed field', () => {
     const seen: number[] = []
     await (await store.consume('c', match, ({ position }) => void seen.push(position))).upTo()
     expect(seen.sort()).toEqual([0, 2])
-    expect(await store.erase('a')).toEqual({ keys: 1 })
+    expect(await store.erase('a')).toEqual(erasure(1))
     await expect((await open(renamed)).append(order('b', { cents: 1 }))).rejects.toThrow(
       /former name/,
     )
@@ -293,16 +287,14 @@ describe('a renamed field', () => {
     const older = await open(LOOSE)
     await older.append(order('a'))
     await older.retention.set({ name: 'rule', match, maxAgeMs: 3_600_000 })
-    const rename = async () => {
-      const newer = await open({
-        placed: { subject, except: ['customer', 'tel'], formerly: { tel: 'phone' } },
-      })
-      await newer.append(order('a', { tel: '555' }))
-      await expect(newer.redact('order:a', { members: ['tel'] })).rejects.toThrow(/list both names/)
-    }
-    expect((await warningsOf('TETRALOG_DECLARATION', rename))[0]).toMatch(
-      /the retention rule 'rule'/,
-    )
+    const newer = await open({
+      placed: { subject, except: ['customer', 'tel'], formerly: { tel: 'phone' } },
+    })
+    await newer.append(order('a', { tel: '555' }))
+    await expect(newer.redact('order:a', { members: ['tel'] })).rejects.toThrow(/list both names/)
+    // This is the rule as the older release has saved it.
+    const rule = { name: 'rule', match: [{ ...match, fact: [fact] }], maxCount: 1 }
+    expect(await contextOf(newer, 'test').writer.call(RULE_DRY_RUN, rule as never)).toBe(1)
     expect(await (await open(LOOSE)).query(match).count()).toBe(2)
   })
 
@@ -358,7 +350,7 @@ test('a condition may name a date that its schema parses', async () => {
   })
 })
 
-test('leaving an encrypted field clear warns at the start and in later filters, but a new field does not', async () => {
+test('leaving an encrypted field clear warns at the start and refuses later filters, but a new field does not', async () => {
   const open = await releases()
   await (await open(STRICT)).append(order('a'))
   const wider = { placed: { subject, except: ['customer', 'phone', 'total'] } }
@@ -367,10 +359,9 @@ test('leaving an encrypted field clear warns at the start and in later filters, 
   ])
   for (const personal of [wider, undefined]) {
     const store = await open(personal)
-    const warningsFor = (payload: Record<string, string>) =>
-      warningsOf('TETRALOG_FIELD_ENCRYPTED', () => store.query({ fact, payload }).count())
-    expect(await warningsFor({ total: '1' })).toEqual([])
-    expect(await warningsFor({ phone: '555' })).toHaveLength(1)
+    const count = (payload: Record<string, string>) => store.query({ fact, payload }).count()
+    expect(await count({ total: '1' })).toBe(0)
+    await expect(count({ phone: '555' })).rejects.toThrow(/may miss 'placed' events/)
   }
 })
 

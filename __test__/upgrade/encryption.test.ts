@@ -10,7 +10,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import { atEnd } from '../helpers/cleanup.js'
-import { keys, memoryVault, personal, register, secretOf } from '../helpers/encryption.js'
+import { erasure, keys, memoryVault, personal, register, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
@@ -98,5 +98,62 @@ describe.runIf(isBuilt('c4ead1f1'))('beside the release c4ead1f1', () => {
     await register(store, 'b', 'ada')
     await using wrong = await connect({ keys, vault: await memoryVault() })
     await expect(wrong.append(secretOf('b'))).rejects.toMatchObject({ reason: 'vault' })
+  })
+})
+
+describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
+  test('a changed declaration survives a rollback to it, and its events are accounted for', async () => {
+    allowWarnings('TETRALOG_DECLARATION', 'TETRALOG_STILL_READABLE')
+    const folder = temporaryFolder()
+    const older = { shipped: { subject: 'entity' } }
+    const newer = { shipped: { subject: 'payload.customer', except: ['city'] } }
+    const event = { entity: 'order', fact: 'shipped', payload: { customer: 'c', city: 'Hull' } }
+    const inThis = async (facts: object, work: (store: Store) => Promise<unknown>) => {
+      await using vault = await openStore(join(folder, 'vault'))
+      const encryption = { keys, vault, personal: facts }
+      await using store = await openStore(join(folder, 'store'), { encryption } as never)
+      return await work(store)
+    }
+    await inThis(older, (store) => store.append(event))
+    await inThis({}, (store) => store.stopEncrypting('shipped'))
+    await inThis(newer, (store) => store.append(event))
+
+    const program = `
+      const { Store } = await import(${JSON.stringify(pathToFileURL(join(folderOf('fc519dbe'), 'dist/index.js')))})
+      const vault = await Store.open(${JSON.stringify(join(folder, 'vault'))})
+      const encryption = { keys: '${keys}', vault, personal: ${JSON.stringify(older)} }
+      const store = await Store.open(${JSON.stringify(join(folder, 'store'))}, { encryption })
+      await store.append(${JSON.stringify(event)})
+      await store.close()
+      await vault.close()`
+    await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])
+
+    await inThis({}, async (store) => {
+      await store.append(event)
+      const subjects = (await store.all().toArray()).map(({ subject }) => subject)
+      expect(subjects).toEqual(['order', 'c', 'order', 'c'])
+      const match = { fact: 'shipped', payload: { city: 'Hull' } }
+      await expect(store.append([], { unless: { match } })).rejects.toThrow(/may miss/)
+      expect(await store.erase('c')).toMatchObject({
+        readableEvents: [{ position: 0 }, { position: 1, members: ['city'] }, { position: 2 }],
+      })
+    })
+  })
+
+  test('a client of its server does not claim that an erasure is complete', async () => {
+    const entry = JSON.stringify(pathToFileURL(join(folderOf('fc519dbe'), 'dist/index.js')))
+    const code = `
+      const { Store } = await import(${entry})
+      console.log(JSON.stringify(await (await Store.memory()).serve({ port: 0 })))`
+    const child = spawn(process.execPath, ['--input-type=module', '-e', code], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    const exited = once(child, 'exit')
+    atEnd(() => (child.kill('SIGKILL') ? exited : Promise.resolve()))
+    const { url, token } = JSON.parse((await once(createInterface(child.stdout), 'line'))[0])
+    const encryption = { keys, vault: await memoryVault(), personal }
+    await using store = await Store.connect(url, { token, encryption } as never)
+    await register(store, 'a', 'ada')
+    expect(await store.erase('a')).toEqual(erasure(1, 'unchecked'))
   })
 })
