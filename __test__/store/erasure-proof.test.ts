@@ -92,6 +92,26 @@ describe.each([
     expect(await store.erase('a')).toEqual(erasure(0))
   })
 
+  test.each([
+    ['another event', { entity: 'a', fact: 'visited' }],
+    ['another field', { entity: 'a', fact }],
+  ])('is still reported if it was saved after the redaction of %s', async (_, match) => {
+    const open = await releases()
+    const before = await open()
+    const ip = '192.0.2.1'
+    await before.append([
+      { ...shipped('a'), payload: { ...shipped('a').payload, ip } },
+      { ...visit, payload: { ip } },
+    ])
+    await before.redact(match, { members: ['ip'] })
+    await before.compact()
+    await before.append(visit)
+    await expire(before)
+    const store = await open(personal)
+    await store.append(shipped('a'))
+    expect(await store.erase('a')).toEqual(erasure(1, 'savedStates'))
+  })
+
   test('is reported if it belongs to a projection', async () => {
     const open = await releases()
     const before = await open()

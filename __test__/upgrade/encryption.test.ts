@@ -2,6 +2,7 @@
 // @module-tag releases
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pathToFileURL } from 'node:url'
@@ -138,6 +139,59 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
         readableEvents: [{ position: 0 }, { position: 1, members: ['city'] }, { position: 2 }],
       })
     })
+  })
+
+  /** Runs `work` in the earlier release, and returns a function that erases in this one. */
+  async function upgraded(facts: object, work: (open: Opener) => Promise<unknown>, more = {}) {
+    const folder = temporaryFolder()
+    const opener =
+      (release: typeof Store, options: object): Opener =>
+      async (isDeclared, use) => {
+        await using vault = await release.open(join(folder, 'vault'))
+        const encryption = isDeclared ? { keys, vault, personal: facts } : undefined
+        const given = { encryption, ...more, ...options }
+        await using store = await release.open(join(folder, 'store'), given as never)
+        return await use(store)
+      }
+    const older = createRequire(import.meta.url)(join(folderOf('fc519dbe'), 'dist/index.js'))
+    await work(opener(older.Store, {}))
+    return (subject: string, options = {}) =>
+      opener(Store, options)(true, (store) => store.erase(subject))
+  }
+  type Opener = <T>(isDeclared: boolean, use: (store: Store) => Promise<T>) => Promise<T>
+  const shipped = (entity: string) => ({ entity, fact: 'shipped', payload: { customer: entity } })
+
+  test('its erasure does not hide a saved state with expired plaintext', async () => {
+    allowWarnings('TETRALOG_STILL_READABLE')
+    const erase = await upgraded({ shipped: { subject: 'payload.customer' } }, async (open) => {
+      await open(false, async (store) => {
+        await store.append([shipped('a'), { entity: 'a', fact: 'visited' }])
+        await store.snapshots.save('a', { name: 's', revision: 1, version: 1, state: 'Lane 1' })
+        await store.retention.set({ name: 's', match: { entity: 'a' }, behindSnapshot: 's' })
+        await store.compact()
+      })
+      await open(true, (store) =>
+        store.append([shipped('a'), shipped('b')]).then(() => store.erase('b')),
+      )
+    })
+    for (const keys of [1, 0]) expect(await erase('a')).toEqual(erasure(keys, 'savedStates'))
+  })
+
+  test('its deferred purges are a reason only until one purge has been made', async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const url = pathToFileURL(join(temporaryFolder(), 'bucket')).href
+    const write = async (store: Store) => {
+      await store.append([...'abcd'].map(shipped))
+      await store.delete('c')
+      await store.compact()
+      await store.delete('d')
+    }
+    const erase = await upgraded({ shipped: { subject: 'entity' } }, (open) => open(true, write), {
+      bucket: { url, deferPurge: true },
+    })
+    expect(await erase('a')).toEqual(erasure(1, 'bucket'))
+    expect(await erase('a', { bucket: { url, deferPurge: false } })).toEqual(erasure(0))
+    expect(await erase('b')).toEqual(erasure(1))
   })
 
   test('a client of its server does not claim that an erasure is complete', async () => {

@@ -37,6 +37,11 @@ export interface Protection {
   readonly subject: readonly string[]
   /** The only fields that may be in the clear. */
   readonly clear: readonly string[]
+  /**
+   * Whether saved states and restore points must be free of its removed plaintext too. Earlier releases looked only at the
+   * events, so their ranges do not satisfy this.
+   */
+  readonly includesCopies?: boolean
 }
 
 /** The ranges of the log in which all events of a fact have a protection. */

@@ -16,6 +16,11 @@ import { longest, type Range, union } from './ranges.js'
 const PREFIX = 'encrypted/'
 export const MAX_RANGES = 64
 
+interface StoredRanges extends EncryptedRanges {
+  /** The ranges that satisfy `includesCopies`. An earlier release drops this member when it saves the record. */
+  readonly withoutCopies?: readonly Range[]
+}
+
 export const protectionOf = (fact: string, declared: DeclaredFact): Protection => ({
   fact,
   subject: declared.subject,
@@ -41,9 +46,11 @@ export class EncryptedRangesRecord {
     const bytes = await this.#context()
       .addon.stateGet('node', PREFIX + protection.fact)
       .catch(() => null)
-    const stored = bytes && (decodeRecord(bytes) as EncryptedRanges)
+    const stored = bytes && (decodeRecord(bytes) as StoredRanges)
+    const { ranges = [], withoutCopies = [] } =
+      stored && satisfies(stored, protection) ? stored : {}
     return union([
-      ...(stored && satisfies(stored, protection) ? stored.ranges : []),
+      ...(protection.includesCopies ? withoutCopies : ranges),
       ...this.#enforced(protection),
     ])
   }
@@ -61,7 +68,7 @@ export class EncryptedRangesRecord {
     return after !== undefined && isStrict ? union([[after, newest]]) : []
   }
 
-  async add({ fact, subject, clear, ranges }: EncryptedRanges): Promise<void> {
+  async add({ fact, subject, clear, ranges, includesCopies }: EncryptedRanges): Promise<void> {
     const { addon, queue } = this.#context()
     if (!queue.declarations.history.inForce.has(fact)) return
     const position = (value: number) => integer(value, 'ranges', -1, addon.newest())
@@ -73,16 +80,23 @@ export class EncryptedRangesRecord {
     const checked = ranges
       .slice(0, MAX_RANGES)
       .map(([after, asOf]): Range => [position(after), position(asOf)])
-    await this.#mutex.run(() => this.#save(protection, checked))
+    await this.#mutex.run(() => this.#save(protection, checked, includesCopies ? checked : []))
   }
 
-  async #save(protection: Protection, found: readonly Range[]): Promise<void> {
-    const ranges = longest(union([...(await this.read(protection)), ...found]), MAX_RANGES)
+  async #save(
+    protection: Protection,
+    found: readonly Range[] = [],
+    foundWithoutCopies: readonly Range[] = [],
+  ): Promise<void> {
+    const extend = async (includesCopies: boolean, more: readonly Range[]) =>
+      longest(union([...(await this.read({ ...protection, includesCopies })), ...more]), MAX_RANGES)
+    const withoutCopies = await extend(true, foundWithoutCopies)
+    const ranges = await extend(false, [...found, ...withoutCopies])
     await this.#context().state.setAccepted({
       kind: 'node',
       name: PREFIX + protection.fact,
-      value: encodeRecord({ ...protection, ranges } satisfies EncryptedRanges),
-      restsOn: ranges.at(-1)?.[1] ?? -1,
+      value: encodeRecord({ ...protection, ranges, withoutCopies } satisfies StoredRanges),
+      restsOn: union([...ranges, ...withoutCopies]).at(-1)?.[1] ?? -1,
     })
   }
 
@@ -92,7 +106,7 @@ export class EncryptedRangesRecord {
     await Promise.allSettled(
       Array.from(inForce, async ([fact, declared]) => {
         const protection = protectionOf(fact, declared)
-        if (this.#enforced(protection).length > 0) await this.#save(protection, [])
+        if (this.#enforced(protection).length > 0) await this.#save(protection)
       }),
     )
   }

@@ -165,7 +165,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
   if (withExpired.size > 0)
     reasons.addAndWarn({
       code: 'savedStates',
-      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Redact or delete their events, save again without the data those states that you need, and compact the store.`,
+      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members, save again without the data those states that you need, and compact the store.`,
     })
   if (unreadable.size > 0)
     reasons.addAndWarn({

@@ -3,10 +3,12 @@
 // plaintext, and those that no compaction can judge.
 
 import { fromNative } from '../../base/errors.js'
+import { randomUUID } from '../../base/platform.js'
+import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import { admitsFact, mayOverlap } from '../../log/read/patterns.js'
-import { querySpec } from '../../log/read/spec.js'
+import { querySpec, streamSpec } from '../../log/read/spec.js'
 import {
   isEncryptedKey,
   isUnreadable,
@@ -17,6 +19,7 @@ import {
   statesOf,
   unreadableState,
 } from '../../log/state/saved-states.js'
+import { DELETE_DRY_RUN } from '../deletion/calls.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { Range } from './ranges.js'
@@ -91,18 +94,26 @@ export class PlainStates {
       const mayHave = await session.native
         .mayHaveExpired(querySpec(filters, { after, asOf }, undefined))
         .catch((error: unknown) => Promise.reject(fromNative(error)))
-      if (mayHave) return !(await this.#isCorrected(head, entity))
+      if (mayHave && !(await this.#isCorrected(head, entity, asOf))) return true
     }
     return false
   }
 
-  /** Whether the program has saved a state after a redaction or deletion of its events, which is the way to correct it. */
-  async #isCorrected(head: SavedHead, entity: string | undefined): Promise<boolean> {
-    const { session } = this.#store
-    return (
-      head.madeBy === 'program' &&
-      (await isOutdated(session, { ...head, forgettings: 0 }, entity)) &&
-      !(await isOutdated(session, head, entity))
-    )
+  /**
+   * Whether a snapshot was saved after its entity's payloads up to a position were removed, which is the way to correct it.
+   * The redaction of one field or event proves nothing, so this asks whether a full one would still affect a state.
+   */
+  async #isCorrected(head: SavedHead, entity: string | undefined, asOf: number): Promise<boolean> {
+    const { session, writer } = this.#store
+    if (entity === undefined || (await isOutdated(session, head, entity))) return false
+    if (!(await isOutdated(session, { ...head, forgettings: 0 }, entity))) return false
+    const { lostStates = [] } = await writer.call(DELETE_DRY_RUN, {
+      // Only a stream has the purged events.
+      spec: new Uint8Array(streamSpec(entity, { asOf }, undefined)),
+      members: [],
+      append: null,
+      id: uuidBytes(randomUUID()),
+    })
+    return lostStates.length === 0
   }
 }

@@ -92,8 +92,12 @@ export class ReadableSearch {
       const { present, former } = declaredSubjects(personal, fact)
       // A recorded range says nothing about the paths of other subjects.
       const hasOneSubject = present.length + former.length === 1
-      const ranges = gapsBetween(hasOneSubject ? await this.#encryptedRanges(protection) : [], head)
-      if (ranges.length === 0) continue
+      const gapsIn = async (wanted: Protection) =>
+        gapsBetween(hasOneSubject ? await this.#encryptedRanges(wanted) : [], head)
+      const withCopies = { ...protection, includesCopies: true }
+      const unproven = await gapsIn(withCopies)
+      if (unproven.length === 0) continue
+      const ranges = await gapsIn(protection)
       const isByEntity =
         this.#subjects.size <= ENTITIES &&
         allSubjectPaths(personal, fact).every(([part]) => part === 'entity')
@@ -106,23 +110,25 @@ export class ReadableSearch {
       removed ??= await this.#removedRanges()
       const { hidden, expired, purged } = removed
       this.needsCompaction ||= overlap(hidden, ranges)
-      this.hasPurgedPlaintext ||= overlap(purged, ranges)
-      if (overlap([...expired, ...purged], ranges))
-        await this.states.search(fact, entities, common(expired, ranges))
+      this.hasPurgedPlaintext ||= overlap(purged, unproven)
+      if (overlap([...expired, ...purged], unproven))
+        await this.states.search(fact, entities, common(expired, unproven))
       refuseOtherLog()
       const isChanged = native.deletionEpoch !== deletionEpoch || native.expiries !== expiries
-      if (isByEntity || !hasOneSubject || !maySaveState || isChanged) continue
+      if (!hasOneSubject || !maySaveState || isChanged) continue
       // Later erasures must not skip the ranges of removed events while those may have copies.
       const { withExpired, unreadable } = this.states
       const unknown = [
-        ...unprotected,
-        ...hidden,
-        ...(withExpired.size + unreadable.size > 0 ? expired : []),
+        // A search by entity has seen neither the events nor the states of other people.
+        ...(isByEntity ? ranges : unprotected),
+        ...common(hidden, ranges),
+        ...(isByEntity || withExpired.size + unreadable.size > 0 ? expired : []),
         ...(keepsPurged || unreadable.size > 0 ? purged : []),
       ]
       const encrypted = longest(gapsBetween(unknown, head), MAX_RANGES)
+      if (!overlap(encrypted, unproven)) continue
       // The record only saves work, so its failure is of no concern to the caller.
-      await writer.call(ADD_ENCRYPTED_RANGES, { ...protection, ranges: encrypted }).catch(() => {})
+      await writer.call(ADD_ENCRYPTED_RANGES, { ...withCopies, ranges: encrypted }).catch(() => {})
     }
   }
 
