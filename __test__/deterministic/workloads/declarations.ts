@@ -15,6 +15,7 @@ const VERSIONS = {
   older: {
     placed: { subject, except: ['customer', 'phone'] },
     registered: { subject: 'entity', except: ['slot'], searchable: ['mail'] },
+    shipped: { subject: 'entity', except: ['customer'] },
   },
   newer: {
     placed: { subject, except: ['customer'] },
@@ -24,6 +25,7 @@ const VERSIONS = {
       searchable: ['email'],
       formerly: { email: 'mail' },
     },
+    shipped: { subject, except: ['customer'] },
   },
 } as const
 type Version = keyof typeof VERSIONS
@@ -37,6 +39,12 @@ const isRecorded = (store: Store): boolean =>
 
 const ordersOf = (store: Store, customer: string): Promise<RecordedEvent[]> =>
   store.query({ fact: 'placed', payload: { customer } }).toArray()
+const parcelsOf = (store: Store, customer: string): Promise<RecordedEvent[]> =>
+  store.query({ fact: 'shipped', payload: { customer } }).toArray()
+const isReadableAfterErasure = (parcel: RecordedEvent): boolean => {
+  const { customer, street } = parcel.payload as { customer: string; street?: string }
+  return street !== undefined && parcel.subject !== customer
+}
 const isDecrypted = (event: RecordedEvent): boolean => event.subject !== undefined && !event.erased
 
 class DeclarationsRun {
@@ -68,6 +76,7 @@ class DeclarationsRun {
     world.repeat(200, () => this.#order(store))
     if (version === 'keyless') return
     void this.#consume(store)
+    world.repeat(500, () => this.#ship(store))
     world.repeat(150, () => world.attempt('read', () => this.#checkErasures(store)))
     if (version === 'undeclared') return
     world.repeat(400, () => this.#register(store, version === 'older' ? 'mail' : 'email'))
@@ -90,6 +99,14 @@ class DeclarationsRun {
       { entity: customer, fact: 'reminded' },
     ]
     await this.world.attempt(`order ${customer}`, () => store.append(events), isRefusal)
+  }
+
+  /** The older version encrypts this for the parcel, so the customer's key does not reach it. */
+  async #ship(store: Store): Promise<void> {
+    const customer = this.#someone()
+    const payload = { customer, street: `secret-${customer}-street.` }
+    const event = { entity: 'parcel', fact: 'shipped', payload }
+    await this.world.attempt(`ship ${customer}`, () => store.append(event), isRefusal)
   }
 
   async #register(store: Store, field: string): Promise<void> {
@@ -131,8 +148,15 @@ class DeclarationsRun {
   async #erase(store: Store, entity: string, version: Version): Promise<Erased> {
     const exposed = version === 'newer' ? 'secret-' : '-address'
     const before = await ordersOf(store, entity)
+    const parcels = await parcelsOf(store, entity)
     this.#erased.add(entity)
     const result = await store.erase(entity, { append: { entity, fact: 'erased' } })
+    if (result.complete !== (result.reasons === undefined))
+      fail('complete contradicts the reasons', entity)
+    // The older version may not have heard of the newer subject yet.
+    const exposedParcels = version === 'newer' ? parcels.filter(isReadableAfterErasure) : []
+    const isLeft = exposedParcels.length > 0 || before.some((one) => one.text().includes(exposed))
+    if (result.complete && isLeft) fail('an erasure is complete with readable data', entity)
     if (result.readable === 'unknown' && !this.world.isCalm) return result
     for (const event of before) {
       const isReported = result.readableEvents?.some(({ id }) => id === event.id)
@@ -150,11 +174,15 @@ class DeclarationsRun {
     const late = [...machine.secretsIn('')].find((secret) => /-late|@/.test(secret))
     if (late) fail('a declared fact is stored as plaintext', late)
     for (const person of this.#erased) {
-      const { readableEvents = [] } = await this.#erase(store, person, 'newer')
-      for (const { entity, id, members } of readableEvents)
+      const { reasons = [] } = await this.#erase(store, person, 'newer')
+      for (const { entity, id, members } of reasons.flatMap(({ events = [] }) => events))
         await store.redact({ entity, id }, { members })
     }
     await store.compact()
+    for (const person of this.#erased) {
+      const { reasons } = await this.#erase(store, person, 'newer')
+      if (reasons) fail('an erasure stays incomplete', reasons.map(({ code }) => code).join())
+    }
     const hasConsumer = this.#hasConsumer && (await store.consumers.get('mails'))
     const parked = hasConsumer ? await store.consumers.parked('mails').toArray() : []
     const places = {
