@@ -51,7 +51,7 @@ export function mixedRefused({ path, events }: MixedField, position?: number): E
   return invalidArgument(
     path,
     position === undefined
-      ? `may miss '${fact}' events, because a version of their declaration encrypts that field. Only queries and deletions can check that. Match the entity, a tag or another field, and test this one in your code`
+      ? `may miss '${fact}' events, because a version of their declaration encrypts that field. Only queries and deletions can check that. Test the field in your code instead, or name only other facts in the filter`
       : `may miss '${fact}' events such as the one at position ${position}, which was stored under a declaration that encrypts that field. Narrow the filter or its positions, or test the field in your code`,
   )
 }
