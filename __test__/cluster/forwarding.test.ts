@@ -196,6 +196,24 @@ test("an opening without the journal is warned, and waits for the node's next pr
   await guest.close()
 })
 
+test('an opening with another journal is refused, but not one whose journal is away', {
+  tags: 'slow',
+}, async () => {
+  const [journal, foreign] = [new MemoryJournal(), new MemoryJournal()]
+  const { store: first, folder } = await nodeOf(journal, { shared: true })
+  await nodeOf(foreign)
+  for (const other of [new MemoryJournal(), foreign])
+    await expect(nodeOf(other, { shared: true, folder })).rejects.toMatchObject({
+      code: 'ERR_JOURNAL',
+      message: expect.stringContaining('is not the one with which another process writes'),
+    })
+  const way = Object.assign(journal.way(), { isCut: true })
+  const { store: second } = await nodeOf(journal, { shared: true, folder, way })
+  way.isCut = false
+  await first.close()
+  expect(await second.append(EVENT)).toMatchObject({ position: 0 })
+})
+
 test.each(['closes', 'loses the journal'])(
   'a client with several addresses goes on when its node %s',
   { tags: 'slow' },

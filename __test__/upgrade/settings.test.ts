@@ -7,7 +7,9 @@ import { describe, expect, test, vi } from 'vitest'
 import { PermanentError, Store } from '../../index.js'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import { FolderBucket } from '../bucket/backups.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
 import { EVENT } from '../cluster/nodes.js'
+import { erasure, keys, personal, register } from '../helpers/encryption.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
@@ -38,6 +40,18 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
     await other.append(EVENT).then(() => service.upload())
     expect(await (await bucket.restored()).head()).toBe(0)
     await other.close()
+  })
+
+  test('its node keeps the role beside a process without the journal that needs a newer writer', async () => {
+    allowWarnings('TETRALOG_SETTINGS')
+    const [folder, journal] = [temporaryFolder(), new MemoryJournal().way()]
+    await using node = await older().open(folder, { shared: true, journal })
+    await using vault = await Store.open(temporaryFolder())
+    const encryption = { keys, vault, personal }
+    await using guest = await Store.open(folder, { shared: true, encryption })
+    await register(guest as never, 'a', 'ada')
+    expect(await guest.erase('a')).toEqual(erasure(1, 'unchecked'))
+    expect(await node.append(EVENT)).toMatchObject({ position: 1 })
   })
 
   test('it continues a consumer whose order has changed', async () => {

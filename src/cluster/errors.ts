@@ -149,6 +149,14 @@ export function withoutJournal(path: string): JournalError {
   )
 }
 
+export function otherJournal(journal: Journal, path: string): JournalError {
+  return journalError(
+    'changed',
+    `${nameOf(journal)} is not the one with which another process writes the store at ${path}. Pass the same journal, or --journal, to all processes.`,
+    1,
+  )
+}
+
 export function needsNodeProcess(path: string): JournalError {
   return journalError(
     'missing',

@@ -58,6 +58,8 @@ export class LocalDialer implements Dialer {
   found: DiscoveryFile | undefined
   /** Whether this process's thread holds the lock. */
   hasLock = false
+  /** Set while the store is a node whose journal this process lacks, so that it has to wait for another writer. */
+  lacksJournal = false
   /** Receives the progress of this process's thread while it opens the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
@@ -67,8 +69,6 @@ export class LocalDialer implements Dialer {
   #failure: ErrorData | undefined
   #holdsBackUntil = 0
   #denials = 0
-  /** Set while the store is a node whose journal this process lacks, so that it has to wait for another writer. */
-  #lacksJournal = false
   #isDialing = false
   #hasJoined = false
   /** The directory's identity at the first connection, to detect that it was replaced. */
@@ -88,7 +88,7 @@ export class LocalDialer implements Dialer {
 
   silence(): ErrorData {
     const { found, locked } = this
-    if (this.#lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
+    if (this.lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
     const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
     const isUnshared = !isShared && !this.#joinsAny
     return (
@@ -115,7 +115,7 @@ export class LocalDialer implements Dialer {
         if (this.#candidate !== undefined) Atomics.store(this.#candidate.stopFlag, 0, 1)
         const { isNode } = parseJson(established.peer.status.info) as Info
         // A command does not wait. Its attempt to take the lock reports that the node has stopped.
-        this.#lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
+        this.lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
         this.#isDialing = false
         this.#hasJoined = true
         this.locked = undefined
@@ -123,7 +123,7 @@ export class LocalDialer implements Dialer {
       }
       signal.throwIfAborted()
       if (this.#failure !== undefined) throw fromData(this.#failure)
-      if (now() >= this.#holdsBackUntil && !this.#lacksJournal)
+      if (now() >= this.#holdsBackUntil && !this.lacksJournal)
         this.#candidate ??= this.#tryForLock()
       await pause(TRY_MS)
     }

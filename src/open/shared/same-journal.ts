@@ -1,0 +1,33 @@
+// Only the writer of a shared directory uses its journal, so another process's wrong one would go unnoticed until that
+// process takes over, and then stop all writes.
+
+import { within } from '../../base/loop/time.js'
+import { otherJournal } from '../../cluster/errors.js'
+import { itemKeysOf } from '../../cluster/item-macs.js'
+import { decodeItem } from '../../cluster/items.js'
+import { savedIndexIn } from '../../cluster/saved-index.js'
+import { FIRST_ITEM, TimeoutJournal } from '../../cluster/timeout-journal.js'
+import type { StoreContext } from '../../log/context.js'
+import type { NodeSettings } from '../../log/node-settings.js'
+
+/** An outage of the journal delays the opening by at most this. */
+const PATIENCE_MS = 2000
+
+/** Rejects if a journal is certainly not the one that the directory's writer follows. */
+export async function refuseOtherJournal(
+  { state, integrity }: Pick<StoreContext, 'state' | 'integrity'>,
+  directory: string,
+  node: NodeSettings,
+): Promise<void> {
+  const followed = await savedIndexIn(state).catch(() => undefined)
+  if (followed === undefined) return
+  const journal = new TimeoutJournal(node.journal, node.timeoutMs)
+  const items = await within(PATIENCE_MS, journal.read(0, FIRST_ITEM), undefined).catch(
+    () => undefined,
+  )
+  await journal.close()
+  if (items === undefined) return
+  const first = items[0] && decodeItem(items[0].item, itemKeysOf(integrity))
+  if (typeof first !== 'string' && first?.journal !== followed.journal)
+    throw otherJournal(journal, directory)
+}
