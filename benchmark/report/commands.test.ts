@@ -88,6 +88,6 @@ test("a single caller's rates become times, in which the shorter one wins", () =
       .slice(4),
   ).toEqual([
     '| orders, connected | **0.50 ms** | PostgreSQL 15, pool of 8 | 1.00 ms | 2.0 times faster |',
-    '| | 0.50 ms | Redis 7 | 1.00 ms | tied |',
+    '| | 0.50 ms | Redis 7 | 1.00 ms | 2.0 times faster (uncertain) |',
   ])
 })

@@ -39,7 +39,7 @@ export function latencyTable(suite: Measured): string {
 
 const ONE_CALLER = ', 1 caller'
 
-function asTime({ measurement, median, spread, ...rest }: StoredResult): StoredResult {
+export function asTime({ measurement, median, spread, ...rest }: StoredResult): StoredResult {
   return {
     ...rest,
     measurement: measurement.replace(ONE_CALLER, ''),

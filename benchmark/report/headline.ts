@@ -1,7 +1,8 @@
-// The figures of the README: three rows beside the store that a reader would use instead, and the rivals' best cases.
+// The figures of the README and of docs/performance.md: a few rows beside the store that a reader would use instead.
 import { measurementName, productOf, subjects, variants } from '../commands/names.js'
 import type { StoredResult } from '../compare/results.js'
 import type { Measured } from '../program.js'
+import { asTime } from './commands.js'
 import { cellOf, table } from './tables.js'
 import { bestRival, TIE, verdict } from './verdict.js'
 
@@ -14,7 +15,7 @@ function pairOf({ results }: Measured, name: string, product: RegExp): Pair {
   const rival = bestRival(all.filter(({ contender }) => product.test(productOf(contender))))
   if (ours && rival) return [ours, rival]
   throw new Error(
-    `The README needs "${name}" beside ${product}: install that store, and measure again.`,
+    `The summary needs "${name}" beside ${product}: install that store, and measure again.`,
   )
 }
 
@@ -28,40 +29,71 @@ const row = (title: string, name: string, [ours, rival]: Pair) => [
 
 function than(name: string, pair: Pair): string {
   const words = verdict(...pair)
-  return `${words} ${words === TIE ? 'with' : 'than'} ${name}`
+  return words === TIE ? `tied with ${name}` : words.replace(/ times \w+/, `$& than ${name}`)
+}
+
+const CACHED = ` ${variants.cache}`
+const APPENDS = 'append, 64 callers, durable'
+
+/** Finds the orders of a way to run, beside a product with or without a cache. */
+function ordersOf(commands: Measured, way: string, callers: number, rival: string): Pair {
+  const product = rival.replace('SQLite', 'better-sqlite3').replace(CACHED, '')
+  const pattern = new RegExp(`^${product} \\S+${rival.endsWith(CACHED) ? CACHED : ''}$`)
+  return pairOf(commands, measurementName(subjects.orders, way, callers), pattern)
+}
+
+/** The rows of 64 callers that both pages have. */
+function busyRows(commands: Measured, comparison: Measured, suffix: string): string[][] {
+  const hot = pairOf(commands, measurementName(subjects.hot, 'connected', 64), /^PostgreSQL/)
+  const orders = (title: string, rival: string) =>
+    row(title, rival, ordersOf(commands, 'connected', 64, rival))
+  return [
+    orders(`commands, as a server${suffix}`, 'PostgreSQL'),
+    orders('', `PostgreSQL${CACHED}`),
+    row(`commands on one hot entity, as a server${suffix}`, `PostgreSQL${CACHED}`, hot),
+    row(`appends, embedded${suffix}`, 'SQLite', pairOf(comparison, APPENDS, /^better-sqlite3/)),
+  ]
 }
 
 export function headline(commands: Measured, comparison: Measured): string {
-  const orders = (way: string, callers: number, product: string) =>
-    pairOf(
-      commands,
-      measurementName(subjects.orders, way, callers),
-      new RegExp(`^${product} \\S+$`),
-    )
-  const hot = pairOf(commands, measurementName(subjects.hot, 'connected', 64), /^PostgreSQL/)
-  const cached = pairOf(
-    commands,
-    measurementName(subjects.orders, 'connected', 64),
-    new RegExp(`^Redis .* ${variants.cache}`),
-  )
-  const appends = pairOf(comparison, 'append, 64 callers, durable', /^better-sqlite3/)
-  const rows = [
-    row(
-      'commands (load, decide, append), as a server',
-      'PostgreSQL',
-      orders('connected', 64, 'PostgreSQL'),
-    ),
-    row('commands on one hot entity, as a server', 'PostgreSQL with a cache', hot),
-    row('appends, embedded', 'SQLite', appends),
+  const orders = (way: string, callers: number, rival: string) =>
+    than(rival, ordersOf(commands, way, callers, rival))
+  const names = [
+    '64 callers, synced to disk',
+    'Tetralog',
+    'compared with',
+    'its rate',
+    'Tetralog is',
   ]
   return [
-    table(
-      ['64 callers, synced to disk', 'Tetralog', 'compared with', 'its rate', 'Tetralog is'],
-      rows,
-    ),
+    table(names, busyRows(commands, comparison, '')),
     '',
-    `It does not win everywhere. With a single caller, its server is ${than('PostgreSQL', orders('connected', 1, 'PostgreSQL'))} at commands.`,
-    `With 64 callers, it is ${than('Redis', orders('connected', 64, 'Redis'))}, and ${than('Redis', cached)} with a cache of states, which Tetralog has built in.`,
-    `Embedded, it is ${than('SQLite', orders('embedded', 64, 'better-sqlite3'))} at commands.`,
+    'A command loads a state, decides and appends. Tetralog has a cache of states built in, so the rows with a cache are like for like.',
+    `It does not win everywhere. With a single caller, its server is ${orders('connected', 1, `PostgreSQL${CACHED}`)}.`,
+    `With 64 callers, it is ${orders('connected', 64, 'Redis')}, but ${orders('connected', 64, `Redis${CACHED}`)}.`,
+    `Embedded, it is ${orders('embedded', 64, 'SQLite')}, but ${orders('embedded', 64, `SQLite${CACHED}`)}.`,
   ].join('\n')
+}
+
+export function summary(commands: Measured, comparison: Measured): string {
+  const busy = (title: string, rival: string) =>
+    row(title, rival, ordersOf(commands, 'embedded', 64, rival))
+  const single = (title: string, way: string, rival: string) => {
+    const [ours, theirs] = ordersOf(commands, way, 1, rival)
+    return row(title, rival, [asTime(ours), asTime(theirs)])
+  }
+  const read = (title: string, measurement: string) =>
+    row(title, 'LMDB', pairOf(comparison, measurement, /^lmdb/))
+  return table(
+    ['', 'Tetralog', 'compared with', 'its result', 'Tetralog is'],
+    [
+      ...busyRows(commands, comparison, ', 64 callers'),
+      busy('commands, embedded, 64 callers', 'SQLite'),
+      busy('', `SQLite${CACHED}`),
+      single('a command, as a server, 1 caller', 'connected', `PostgreSQL${CACHED}`),
+      single('a command, embedded, 1 caller', 'embedded', `SQLite${CACHED}`),
+      read('a stream of 50 events, embedded', 'stream of a random entity'),
+      read('a scan of the log, embedded', 'scan, position and payload'),
+    ],
+  )
 }

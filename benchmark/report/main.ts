@@ -1,5 +1,5 @@
 // The program behind `npm run bench report`. It writes the plots, and the tables of README.md, docs/performance.md and
-// benchmark/README.md, from the data in benchmark/results. With --check it only checks that they are up to date.
+// the pages in benchmark/, from the data in benchmark/results. With --check it only checks that they are up to date.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -10,7 +10,7 @@ import { inProject, resultsFolder, run } from '../options.js'
 import type { Measured } from '../program.js'
 import { REBUILD } from '../sql/names.js'
 import { commandsTable, latencyTable } from './commands.js'
-import { headline } from './headline.js'
+import { headline, summary } from './headline.js'
 import { overTimeTable } from './over-time.js'
 import { type Drawings, growthPlots } from './plots.js'
 import { fillSection } from './sections.js'
@@ -82,7 +82,8 @@ function makeReport(): Map<string, string> {
   const files = drawings.map(([name, svg]) => [join(resultsFolder, name), svg] as const)
   const pages = [
     fillPage('README.md', { speed: headline(commands, comparison) }),
-    fillPage('docs/performance.md', overview),
+    fillPage('docs/performance.md', { summary: summary(commands, comparison) }),
+    fillPage('benchmark/results/README.md', overview),
     fillPage('benchmark/README.md', details),
   ]
   return new Map([...pages, ...files])

@@ -1,4 +1,4 @@
-// The plots of benchmark/README.md and docs/performance.md, by the names of their files.
+// The plots of benchmark/README.md and benchmark/results/README.md, by the names of their files.
 import { formatCompact } from '../format.js'
 import type { Growth } from '../growth/results.js'
 import { type GrowthPoint, shapes } from '../growth/sizes.js'

@@ -1,4 +1,4 @@
-// The tables of docs/performance.md and benchmark/README.md, in Markdown.
+// The tables of benchmark/results/README.md and benchmark/README.md, in Markdown.
 import type { Comparison, StoredResult } from '../compare/results.js'
 import { formatShort, formatValue, formatWhole } from '../format.js'
 import type { EntitiesResult, Growth } from '../growth/results.js'

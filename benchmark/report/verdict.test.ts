@@ -21,7 +21,7 @@ test.each<[Unit, number, number, string, string]>([
 })
 
 test.each([
-  [[105, 130, 140], 'tied'],
+  [[105, 130, 140], '1.3 times faster (uncertain)'],
   [[115, 130, 140], '1.3 times faster'],
   [[50, 120, 125, 130, 135, 140, 145], '1.3 times faster'],
 ])('rounds of %j against 90 to 110 are %s', (rounds, words) => {
@@ -30,10 +30,10 @@ test.each([
 })
 
 test.each([
-  ['reads/s', [200, 150, 250], [100, 90, 110], [95, 60, 160], 'tied'],
+  ['reads/s', [200, 150, 250], [100, 90, 110], [95, 60, 160], '2.0 times faster (uncertain)'],
   ['reads/s', [200, 150, 250], [100, 90, 110], [95, 60, 140], '2.0 times faster'],
   ['reads/s', [50, 40, 70], [100, 90, 110], [95, 60, 160], '2.0 times slower'],
-  ['ms', [50, 40, 70], [100, 90, 110], [105, 60, 160], 'tied'],
+  ['ms', [50, 40, 70], [100, 90, 110], [105, 60, 160], '2.0 times faster (uncertain)'],
   ['ms', [200, 150, 250], [100, 90, 110], [105, 60, 160], '2.0 times slower'],
 ] as const)('in %s, %j against the setups %j and %j is %s', (unit, ours, first, second, words) => {
   const result = ([median, ...spread]: readonly [number, number, number]) =>

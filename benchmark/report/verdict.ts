@@ -34,17 +34,17 @@ function factorOf({ median: a }: Figure, { median: b }: Figure): string {
 const overlap = ({ spread: a }: Figure, { spread: b }: Figure): boolean =>
   a !== undefined && b !== undefined && a[0] <= b[1] && b[0] <= a[1]
 
-const isTie = (one: Figure, other: Figure): boolean =>
-  factorOf(one, other) === '1.0' || overlap(one, other)
+const isTie = (one: Figure, other: Figure): boolean => factorOf(one, other) === '1.0'
 
-function beats(one: Figure, other: Figure): boolean {
-  if (isTie(one, other)) return false
-  return one.unit.endsWith('/s') ? one.median > other.median : one.median < other.median
-}
+const isAhead = (one: Figure, other: Figure): boolean =>
+  one.unit.endsWith('/s') ? one.median > other.median : one.median < other.median
+
+const beats = (one: Figure, other: Figure): boolean =>
+  !isTie(one, other) && !overlap(one, other) && isAhead(one, other)
 
 /**
  * Returns the other store or setup with the best median. Its spread reaches as far as the best rounds of them all, because a lead
- * over one is no win if another one ties.
+ * over one is uncertain if another one comes close.
  */
 export function bestRival(results: readonly StoredResult[]): StoredResult | undefined {
   const rival = best(results, 'peer')
@@ -55,14 +55,15 @@ export function bestRival(results: readonly StoredResult[]): StoredResult | unde
   return { ...rival, spread: isRate ? [lowest, Math.max(...ends)] : [Math.min(...ends), highest] }
 }
 
-/** Describes Tetralog's result relative to another, such as `8.2 times faster` or `1.9 times smaller`. */
+/** Describes Tetralog's result relative to another, such as `8.2 times faster`. It is uncertain if their rounds overlap. */
 export function verdict(ours: Figure, theirs: Figure): string {
   const { better, worse } = WORDS[ours.unit]
   if (isTie(ours, theirs)) return TIE
-  return `${factorOf(ours, theirs)} times ${beats(ours, theirs) ? better : worse}`
+  const words = `${factorOf(ours, theirs)} times ${isAhead(ours, theirs) ? better : worse}`
+  return overlap(ours, theirs) ? `${words} (uncertain)` : words
 }
 
-/** Makes the text of a result bold if that result beats the other one. A tie has no winner. */
+/** Makes the text of a result bold if that result beats the other one. A tie or an uncertain lead has no winner. */
 export function boldIfBetter(text: string, one: Figure, other: Figure | undefined): string {
   return other !== undefined && beats(one, other) ? `**${text}**` : text
 }

@@ -24,7 +24,7 @@ export const TOPICS = [
     file: 'opening',
     title: 'Opening and inspecting',
     summary: 'The options for opening a store, its statistics, and the reports of its checks.',
-    sources: /^types\/store$|manual-time/,
+    sources: /^types\/(store|problems)$|manual-time/,
   },
   {
     file: 'events',
