@@ -172,6 +172,7 @@ describe("a writer without the store's bucket", { tags: 'slow' }, () => {
     await using writer = await command(folder)
     const service = await bucket.open({ shared: true }, folder)
     expect((await service.stats()).bucket?.problem?.reason).toBe('unconfigured')
+    expect(await service.problems()).toMatchObject([{ code: 'BUCKET_FAILING' }])
     await writer.close()
     await service.upload()
     expect((await service.stats()).bucket?.problem).toBeUndefined()

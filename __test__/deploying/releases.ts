@@ -12,7 +12,8 @@ export const FIRST = {
   hasChannel: false,
   foldRevision: 1,
   holdMs: 100,
-  order: 'entity',
+  /** The options of the consumer that confirms holds. */
+  mailer: { order: 'entity' } as object,
   table: { revision: 1, columns: ['position', 'seats'] },
   personal: undefined as object | undefined,
 }
@@ -35,7 +36,12 @@ export const CHANGES: Record<string, Release[]> = {
   'a new required field': [FIRST, release({ hasChannel: true }), FIRST],
   'a changed fold': [FIRST, release({ foldRevision: 2 }), FIRST],
   'a changed due': [FIRST, release({ holdMs: 150 }), FIRST],
-  'a changed order': [FIRST, release({ order: 'none' }), FIRST],
+  'a new due': [
+    FIRST,
+    release({ mailer: { due: { afterMs: 100 } } }),
+    release({ mailer: { due: {} } }),
+  ],
+  'a changed order': [FIRST, release({ mailer: { order: 'none' } }), FIRST],
   'a changed table': [
     FIRST,
     release({ table: { revision: 2, columns: ['position', 'seats', 'show'] } }),

@@ -78,7 +78,7 @@ const mailer = await store.consume(
   'mailer',
   { fact: 'held' },
   ({ position }, { append }) => append({ entity: `mail:${position}`, fact: 'confirmed' }),
-  { order: release.order },
+  release.mailer,
 )
 
 const pool = new pg.Pool({ connectionString: place.database, max: 2 })
@@ -146,6 +146,11 @@ async function stopSelling() {
   await Promise.all(callers)
 }
 
+async function hasTimers(name) {
+  const { scheduled, unfinished } = await store.consumers.get(name)
+  return scheduled + unfinished > 0
+}
+
 const status = () => ({ ...counts, errors: [...errors] })
 
 const requests = {
@@ -155,10 +160,7 @@ const requests = {
   async finish() {
     await stopSelling()
     await Promise.all([mailer.upTo(), expiry.upTo()])
-    for (; ; await sleep(20)) {
-      const { scheduled, unfinished } = await store.consumers.get('expiry')
-      if (!scheduled && !unfinished) break
-    }
+    for (const name of ['mailer', 'expiry']) while (await hasTimers(name)) await sleep(20)
     await table.upTo()
     const log = (await store.query().toArray()).map(
       ({ position, entity, fact, payload, recordedAt }) => ({

@@ -2,10 +2,11 @@
 
 import { fromNative, toDamage } from '../base/errors.js'
 import { dateNow, parseJson, stringifyJson } from '../base/platform.js'
-import type { BucketStats, Damage, Recovery, StoreStats } from '../types/index.js'
+import type { Damage, Recovery, StoreStats } from '../types/index.js'
 import { CLUSTER_STATS, WRITER_STATS } from './calls.js'
 import type { StoreContext } from './context.js'
 import type { Session } from './read/session.js'
+import type { UploadStats } from './upload.js'
 
 export interface Info {
   readonly id: string
@@ -94,15 +95,8 @@ export class StoreInfo {
   }
 }
 
-export async function readStats({
-  session,
-  queue,
-  writer,
-  bucket,
-  bucketUrl,
-  info,
-  openedAt,
-}: StoreContext): Promise<StoreStats> {
+export async function readStats(context: StoreContext): Promise<StoreStats> {
+  const { session, queue, writer, bucket, info } = context
   try {
     const { native } = session
     const [text, ofWriter] = await Promise.all([
@@ -116,13 +110,12 @@ export async function readStats({
     // A server of an earlier release reports neither of these.
     const { diskBytes = stats.bytes, coldBytes = 0 } = stats
     const { bucket: ofUploader, ...rest } = ofWriter ?? {}
-    const uploads = ofUploader ?? (bucketUrl ? notUploading(bucketUrl, openedAt) : undefined)
-    const problem = uploads?.problem ?? session.health.bucketProblem
+    const uploads = uploadStatsOf(context, ofUploader)
     const own = { diskBytes, coldBytes, pendingAppends: queue.size }
     return {
       ...stats,
       ...rest,
-      ...(uploads && { bucket: { ...uploads, problem, coldBytes } }),
+      ...(uploads && { bucket: { ...uploads, coldBytes } }),
       ...(cluster && { cluster }),
       ...own,
     }
@@ -131,8 +124,17 @@ export async function readStats({
   }
 }
 
+/** Adds what only this process knows to the writer's status of the bucket. */
+export function uploadStatsOf(
+  { session, bucketUrl, openedAt }: StoreContext,
+  ofWriter: UploadStats | undefined,
+): UploadStats | undefined {
+  const stats = ofWriter ?? (bucketUrl ? notUploading(bucketUrl, openedAt) : undefined)
+  return stats && { ...stats, problem: stats.problem ?? session.health.bucketProblem }
+}
+
 /** The status of a shared store whose writer has no bucket, and cannot give up its role. */
-function notUploading(url: string, since: number): Omit<BucketStats, 'coldBytes'> {
+function notUploading(url: string, since: number): UploadStats {
   const message = `The process that writes the store has no bucket, so nothing is uploaded to ${url} until it ends.`
   const lagMs = Math.max(dateNow() - since, 1)
   return { url, position: -1, lagMs, problem: { reason: 'unconfigured', message } }

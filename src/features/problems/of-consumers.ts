@@ -1,6 +1,6 @@
 // The problems of a store's consumers, and of its SQL projections, which report their status as consumers do.
 
-import { hasCode } from '../../base/errors.js'
+import { timeoutSignal } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
@@ -9,12 +9,16 @@ import { GET_CONSUMERS } from '../consumers/calls.js'
 import { withReadableError } from '../consumers/encrypted-errors.js'
 import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
 
+/** The time for finding out whether stopped consumers have events left. A filter that no index serves may need far longer. */
+const SEARCH_MS = 2000
+
 /** A read-only store cannot tell whether a consumer is running. */
 export async function consumerProblems(
   context: StoreContext,
   isReadOnly = false,
 ): Promise<Problem[]> {
   const problems: Problem[] = []
+  const deadline = timeoutSignal(SEARCH_MS)
   for await (const page of context.state.listAll('consumer', '')) {
     const names = page.map(({ name }) => name)
     const infos = await context.writer.call(GET_CONSUMERS, names)
@@ -23,28 +27,34 @@ export async function consumerProblems(
       if (saved === undefined) continue
       // Problems end up in logs and alerts, so an encrypted message is left encrypted.
       const [info, record] = [await withReadableError(undefined, saved), decodeConsumer(value)]
-      const isStopped = !info.running && !isReadOnly && (await hasWork(context, info, record))
+      const isStopped =
+        !info.running && !isReadOnly && !(await isFinished(context, info, record, deadline))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
     }
   }
   return problems
 }
 
-/** Whether the consumer would have something to do if it ran. One that was closed when it had finished has not. */
-async function hasWork(
+/** Whether the consumer certainly would have nothing to do if it ran, as after it was closed at the end of the log. */
+async function isFinished(
   { session, time }: StoreContext,
-  { unfinished, nextDueAt }: ConsumerInfo,
+  { unfinished, nextDueAt, lag }: ConsumerInfo,
   { filters, after }: ConsumerRecord,
+  signal: AbortSignal,
 ): Promise<boolean> {
-  if (unfinished > 0 || (nextDueAt !== undefined && +nextDueAt <= time.now())) return true
+  if (unfinished > 0 || (nextDueAt !== undefined && +nextDueAt <= time.now())) return false
+  const query = new LogQuery(session, filters, {
+    after,
+    decrypt: false,
+    ...(lag > 0 && { signal }),
+  })
   try {
-    for await (const events of new LogQuery(session, filters, { after, decrypt: false }).batches())
-      if (withoutSystemEvents(events, filters).length > 0) return true
+    for await (const events of query.batches())
+      if (withoutSystemEvents(events, filters).length > 0) return false
+    return true
+  } catch {
+    // The search took too long, or it failed as the consumer would: for example, the log lacks its checkpoint.
     return false
-  } catch (error) {
-    // The consumer has stopped because the log lacks its checkpoint.
-    if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED')) return true
-    throw error
   }
 }
 
@@ -62,7 +72,7 @@ function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerR
   else if (isStopped)
     add(
       'CONSUMER_STOPPED',
-      `Events are waiting for the consumer '${name}', which no process runs. Start it, or remove it with consumers.delete().`,
+      `No process runs the consumer '${name}', and it has not reached the end of the log. Start it, or remove it with consumers.delete().`,
     )
   else if (paused)
     add(

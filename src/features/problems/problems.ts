@@ -8,13 +8,14 @@ import { within } from '../../base/loop/time.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import { WRITER_STATS } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
+import { uploadStatsOf } from '../../log/info.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { BucketStats, Problem } from '../../types/index.js'
 import { KeyCache } from '../encryption/key-cache.js'
 import { consumerProblems } from './of-consumers.js'
 import { damageOf, failingTasksOf, journalProblemOf, unknown } from './of-writer.js'
 
-/** Returns the problems of a vault that the store's own context lacks. */
+/** Asks another thread for the vault's problems, if this context has no vault. */
 type AskVault = () => Promise<Problem[]>
 
 export async function listProblems(context: StoreContext, askVault?: AskVault): Promise<Problem[]> {
@@ -71,7 +72,9 @@ async function storeProblems(context: StoreContext, hasVault: boolean): Promise<
     // A process that shares the directory reads the files itself, and may have found damage before the writer.
     ...(problems.some(({ code }) => code === 'DAMAGED') ? [] : damageOf(context)),
     ...problems,
-    ...bucketProblemOf(bucket?.problem ?? context.session.health.bucketProblem),
+    ...bucketProblemOf(
+      uploadStatsOf(context, bucket)?.problem ?? context.session.health.bucketProblem,
+    ),
     ...(isBoundToVault && !hasVault ? [NO_VAULT] : []),
     ...(await orUnknown('consumers', 2 * TIMEOUTS.problems, consumerProblems(context, isReadOnly))),
   ]
