@@ -127,9 +127,37 @@ describe.each([
   test('is not reported if the fact was always encrypted', async () => {
     const store = await (await releases())(personal)
     await store.append([visit, visit])
-    await expire(store)
+    await store.project(customer).upTo()
+    await store.retention.set({ name, match: { entity: 'a' }, maxCount: 1 })
+    await store.compact()
     await store.append(shipped('a'))
     expect(await store.erase('a')).toEqual(erasure(1))
+  })
+
+  test('is reported if the program has saved it from encrypted events, until it is removed', async () => {
+    const store = await (await releases())(personal)
+    await store.append({ ...visit, entity: 'b' })
+    await store.snapshots.save('b', { name, revision, version: 0, state: {} })
+    await store.append([shipped('a'), shipped('b')])
+    await save(store)
+    expect(await store.erase('b')).toEqual(erasure(1))
+    expect(await store.erase('a')).toEqual(erasure(1, 'savedStates'))
+    await store.snapshots.delete('a')
+    await store.compact()
+    expect(await store.erase('a')).toEqual(erasure(0))
+  })
+
+  test('is reported if those encrypted events have expired, until it is corrected', async () => {
+    allowWarnings('TETRALOG_STATE_LOST')
+    const store = await (await releases())(personal)
+    await store.append([shipped('a'), visit])
+    await expire(store)
+    expect(await store.erase('a')).toEqual(erasure(1, 'savedStates'))
+    await store.redact('a')
+    expect(await store.erase('a')).toEqual(erasure(0, 'savedStates'))
+    await store.snapshots.save('a', { name, revision, version: 1, state: {} })
+    await store.compact()
+    expect(await store.erase('a')).toEqual(erasure(0))
   })
 
   test('is reported if this runtime cannot tell whether it has purged plaintext', async () => {

@@ -122,7 +122,7 @@ export interface Erased {
   /**
    * Whether the store has checked that no payload of a declared fact is left readable for these subjects: in its events,
    * its saved states, its consumers, its files and its bucket. It cannot check names, tags, metadata, clear fields, other facts,
-   * other nodes, or copies that you have made.
+   * other nodes, or copies that you have made, such as your own snapshots of entities other than the subjects.
    */
   readonly complete: boolean
   /** Why the erasure is not complete. Resolve them, and call `erase()` again. Present only if there are any. */
@@ -159,7 +159,7 @@ export interface ErasureReason {
    * - `'readable'`: events of the subjects are still readable. They are in `readableEvents` too.
    * - `'noSubject'`: plaintext events of a declared fact name no subject, so they may be anybody's.
    * - `'formerSubject'`: readable events name a subject only at the path of an earlier declaration.
-   * - `'savedStates'`: unencrypted saved states include expired events that may have been plaintext.
+   * - `'savedStates'`: unencrypted saved states include expired plaintext, or the program has saved them of a subject's entity.
    * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
    * - `'needsCompaction'`: the files of the store or the vault still have removed data.
    * - `'bucket'`: the bucket of the store or the vault still has purged data.

@@ -161,7 +161,14 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
     'readable data, and a subject of this erasure at the path of an earlier declaration',
     'If they are about that person, redact them and compact the store. If that path was a mistake, call stopEncrypting() and declare the fact again.',
   )
-  const { withExpired, unreadable } = search.states
+  const { withExpired, unreadable, ofProgram } = search.states
+  // Only the program knows what it has put into these, so they cause no warning.
+  const own = [...ofProgram].filter((name) => !withExpired.has(name))
+  if (own.length > 0)
+    reasons.add(
+      'savedStates',
+      `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
+    )
   if (withExpired.size > 0)
     reasons.addAndWarn({
       code: 'savedStates',

@@ -1,6 +1,6 @@
-// Finds the saved states in which a person's plaintext may outlive its events. A state that includes encrypted events is
+// Finds the saved states in which a person's plaintext may outlive its events. A fold's state that includes encrypted events is
 // encrypted itself, and one that includes deleted events goes with the next compaction. That leaves the states with expired
-// plaintext, and those that no compaction can judge.
+// plaintext, those that no compaction can judge, and the snapshots that the program has saved itself.
 
 import { fromNative } from '../../base/errors.js'
 import { randomUUID } from '../../base/platform.js'
@@ -8,12 +8,14 @@ import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import { admitsFact, mayOverlap } from '../../log/read/patterns.js'
+import { streamReading } from '../../log/read/plain-readings.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import {
   isEncryptedKey,
   isUnreadable,
   listSavedStates,
   type SavedHead,
+  STATES_OF_ENTITIES,
   STATES_OF_QUERIES,
   type StateKey,
   statesOf,
@@ -26,12 +28,16 @@ import type { Range } from './ranges.js'
 
 /** The search ends at this many states, because each takes several calls to judge. */
 const MAX_FOUND = 11
+/** The snapshots of up to this many entities are looked up one by one. */
+const MAX_LOOKUPS = 1024
 
 export class PlainStates {
   /** Descriptions of the states that include expired events which may have been plaintext. */
   readonly withExpired = new Set<string>()
   /** Descriptions of the states that are in the format of another runtime. */
   readonly unreadable = new Set<string>()
+  /** Descriptions of the snapshots that the program has saved, and that may include personal events. */
+  readonly ofProgram = new Set<string>()
   readonly #store: StoreContext
 
   constructor(store: StoreContext) {
@@ -69,6 +75,35 @@ export class PlainStates {
     }
   }
 
+  /**
+   * Looks for snapshots that the program has saved of the subjects' own entities, which are never encrypted. Nothing indexes
+   * events by their subject, so other entities could only be checked by reading them all.
+   */
+  async searchOwnSnapshots(subjects: ReadonlySet<string>, facts: string[]): Promise<void> {
+    const prefixes =
+      subjects.size > MAX_LOOKUPS ? [STATES_OF_ENTITIES] : [...subjects].map(statesOf)
+    for (const prefix of prefixes)
+      for await (const page of listSavedStates(this.#store.state, prefix))
+        for (const { head, entity } of page) {
+          if (this.ofProgram.size >= MAX_FOUND) return
+          if (head?.madeBy !== 'program' || entity === undefined || !subjects.has(entity)) continue
+          if (await this.#mayHavePersonal(head, entity, facts))
+            this.ofProgram.add(`'${head.name}' of '${entity}'`)
+        }
+  }
+
+  async #mayHavePersonal(head: SavedHead, entity: string, facts: string[]): Promise<boolean> {
+    const { session } = this.#store
+    if (await isOutdated(session, head, entity)) return true
+    for await (const { version, subject } of streamReading(session, entity, { decrypt: false })) {
+      if (version > head.version) break
+      if (subject === entity) return true
+    }
+    const needs = { snapshot: head.name, facts, unrelated: [] }
+    if ((await newestExpired(session, entity, -1, undefined, needs)) < 0) return false
+    return !(await this.#isCorrected(head, entity, undefined))
+  }
+
   async #includes(
     head: SavedHead,
     entity: string | undefined,
@@ -103,7 +138,11 @@ export class PlainStates {
    * Whether a snapshot was saved after its entity's payloads up to a position were removed, which is the way to correct it.
    * The redaction of one field or event proves nothing, so this asks whether a full one would still affect a state.
    */
-  async #isCorrected(head: SavedHead, entity: string | undefined, asOf: number): Promise<boolean> {
+  async #isCorrected(
+    head: SavedHead,
+    entity: string | undefined,
+    asOf: number | undefined,
+  ): Promise<boolean> {
     const { session, writer } = this.#store
     if (entity === undefined || (await isOutdated(session, head, entity))) return false
     if (!(await isOutdated(session, { ...head, forgettings: 0 }, entity))) return false

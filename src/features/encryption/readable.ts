@@ -84,6 +84,8 @@ export class ReadableSearch {
       queue.declarations.setHistory(await readDeclaration(state))
     const { personal, native } = session
     if (personal === undefined) return
+    if (!this.#store.isLimited)
+      await this.states.searchOwnSnapshots(this.#subjects, [...personal.facts.keys()])
     const { deletionEpoch, expiries } = native
     let removed: RemovedRanges | undefined
     for (const [fact, stored] of personal.facts) {
