@@ -13,6 +13,14 @@ import { CHANGES, FIRST, type Release, WRITES_QUANTITY } from './releases.js'
 
 const SEATS_PER_SHOW = 10
 
+interface Event {
+  readonly position: number
+  readonly entity: string
+  readonly fact: string
+  readonly payload: Record<'seats' | 'quantity' | 'count' | 'hold' | 'firedAt' | 'email', number>
+  readonly timeMs: number
+}
+
 let postgres: Postgres
 
 /** Returns what the processes of one service need to find their store and their database. */
@@ -77,12 +85,12 @@ async function progressOf({ ask }: Service, outcomes = ['accepted', 'refused']) 
 
 /** Checks the rules of the service, given the last release that ran. */
 async function expectSound(service: Service, releases: Release[]) {
-  const { log, rows } = await service.ask('finish')
+  const { log, rows }: { log: Event[]; rows: object[] } = await service.ask('finish')
   const withFact = (...facts: string[]) => log.filter(({ fact }) => facts.includes(fact))
-  const seatsOf = ({ payload }) => payload.seats ?? payload.quantity
+  const seatsOf = ({ payload }: Event) => payload.seats ?? payload.quantity
   const holds = withFact('held', 'blocked')
 
-  const taken = {}
+  const taken: Record<string, number> = {}
   for (const event of withFact('held', 'blocked', 'released')) {
     const change = event.fact === 'released' ? -event.payload.count : seatsOf(event)
     taken[event.entity] = (taken[event.entity] ?? 0) + change
@@ -93,7 +101,7 @@ async function expectSound(service: Service, releases: Release[]) {
   const timers = withFact('released').sort((a, b) => a.payload.hold - b.payload.hold)
   expect(timers.map(({ payload }) => payload.hold)).toEqual(holds.map(({ position }) => position))
   const shortestWaitMs = Math.min(
-    ...timers.map(({ payload }, n) => payload.firedAt - holds[n].timeMs),
+    ...timers.map(({ payload }, n) => payload.firedAt - (holds[n] as Event).timeMs),
   )
   expect(shortestWaitMs).toBeGreaterThanOrEqual(FIRST.holdMs - 1)
 
@@ -120,10 +128,9 @@ describe.runIf(hasPostgres)('deploying', { timeout: 180_000 }, () => {
   afterAll(() => postgres?.stop())
 
   describe.each(['shared', 'connected', 'nodes'])('%s', (way) => {
-    test.each(Object.keys(CHANGES))('%s and its rollback break no rule', async (change) => {
+    test.each(Object.entries(CHANGES))('%s and its rollback break no rule', async (_, releases) => {
       const place = await placeOf(way)
-      const releases = CHANGES[change]
-      let running = await start(place, releases[0])
+      let running = await start(place, releases[0] as Release)
       await progressOf(running)
       for (const release of releases.slice(1)) {
         const next = await start(place, release)

@@ -137,7 +137,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await store.append({ entity: 'e', fact: 'placed' })
     await open('')
     const notices = () => page.locator('.notice').allTextContents()
-    const [{ message }] = await store.problems()
+    const message = (await store.problems())[0]?.message
     await expect.poll(notices, POLLING).toEqual([`${message} Show the consumers`])
     await store.consumers.delete('mail')
     await expect.poll(notices, POLLING).toEqual([])

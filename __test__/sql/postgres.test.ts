@@ -51,7 +51,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     const warning = nextWarning('TETRALOG_WAITING')
     await store.append(eventsOf('a', 1))
     expect(await warning).toContain('free connection')
-    const { problem } = await store.consumers.get(projection.consumer)
+    const problem = (await store.consumers.get(projection.consumer))?.problem
     expect(await store.problems()).toEqual([
       { code: 'PROJECTION_FAILING', name: projection.consumer, message: problem },
     ])

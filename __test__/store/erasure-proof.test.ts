@@ -210,6 +210,8 @@ describe('a bucket', { tags: 'slow' }, () => {
     await purge(deferring)
     for (const keys of [1, 0]) expect(await deferring.erase('a')).toEqual(erasure(keys, 'bucket'))
     const store = await open(BY_FIELD, { bucket: bucketIn(folder, { deferPurge: false }) })
+    await store.upload()
+    expect(await store.erase('a')).toEqual(erasure(0, 'bucket'))
     await store.compact()
     expect(await store.erase('a')).toEqual(erasure(0))
   })

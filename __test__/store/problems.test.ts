@@ -1,6 +1,6 @@
 // `problems()` of consumers, projections and the vault. Each entry appears with its cause, and goes with it.
 import { describe, expect, test, vi } from 'vitest'
-import { manualTime, PermanentError, Store } from '../../index.js'
+import { manualTime, PermanentError, type RecordedEvent, Store } from '../../index.js'
 import { projectInto } from '../../src/sql/index.js'
 import { declaringStore, registered } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
@@ -10,7 +10,7 @@ import { memoryDatabase } from '../sql/databases.js'
 
 const PLACED = { entity: 'order:1', fact: 'placed' }
 const DAY_MS = 86_400_000
-const QUIET = { onRetry() {}, onParked() {}, retryDelayMs: [5, 20] }
+const QUIET = { onRetry() {}, onParked() {}, retryDelayMs: [5, 20] } as const
 
 const listed = async (store: Store) =>
   (await store.problems()).map(({ code, name }) => [code, name].join(' ').trim())
@@ -82,7 +82,7 @@ describe('a consumer', () => {
   test.each([
     ['entity', 'CONSUMER_PAUSED mailer'],
     ['log', 'CONSUMER_FAILING mailer'],
-  ])('in %s order is listed during an outage', async (order, expected) => {
+  ] as const)('in %s order is listed during an outage', async (order, expected) => {
     const store = await memoryStore()
     await store.append(Array.from({ length: 50 }, (_, n) => ({ ...PLACED, entity: `order:${n}` })))
     let isDown = true
@@ -161,8 +161,8 @@ describe('with encryption', () => {
     allowWarnings('TETRALOG_PROJECTION_STOPPED')
     const { store } = await declaringStore()
     await store.append(registered('customer:1', 'ada@example.org'))
-    const quoting = ({ payload }) => {
-      throw new PermanentError(`cannot mail ${payload.email}`)
+    const quoting = ({ payload }: RecordedEvent) => {
+      throw new PermanentError(`cannot mail ${JSON.stringify(payload)}`)
     }
     await (await store.consume('mailer', {}, quoting, QUIET)).upTo()
     store.project({ initial: () => 0, apply: (_, event) => quoting(event) })

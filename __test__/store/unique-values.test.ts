@@ -16,7 +16,7 @@ test.each(['plain', 'encrypted'])('two users never have the same %s address', as
   const caller = async () => {
     for (let nth = 0; nth < 40; nth++) {
       const claiming = claim(`user:${below(6)}`, FACTS[below(2)], `${below(9)}@example.org`)
-      outcomes.add(await claiming.catch((error) => error.code ?? error.message))
+      outcomes.add(await claiming.catch((error: Error & { code?: string }) => error.code ?? error.message))
     }
   }
   await Promise.all(Array.from({ length: 12 }, caller))
@@ -24,7 +24,7 @@ test.each(['plain', 'encrypted'])('two users never have the same %s address', as
   expect(outcomes).toEqual(new Set([undefined, 'taken', 'ERR_CONDITION_FAILED']))
   const addresses = new Map()
   for await (const { entity, payload } of store.query({ fact: FACTS })) {
-    addresses.set(entity, payload.email)
+    addresses.set(entity, (payload as { email: string }).email)
     expect(new Set(addresses.values()).size).toBe(addresses.size)
   }
 })

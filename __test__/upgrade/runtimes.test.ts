@@ -7,6 +7,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
+import { FolderBucket } from '../bucket/backups.js'
 import { filesWith } from '../cluster/nodes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { hasTools, toolProgram } from '../helpers/tools.js'
@@ -166,5 +167,22 @@ test.runIf(isBuilt('fc519dbe'))(
     const store = await openStore(path)
     const server = await store.serve({ port: 0 })
     expect(await run('node', OLD, server.url, LOAD)).toEqual([ALL, ALL])
+  },
+)
+
+test.runIf(isBuilt('fc519dbe'))(
+  'the first compaction keeps the restore points, although it renews the states of fc519dbe',
+  async () => {
+    const [path, bucket] = [temporaryFolder(), new FolderBucket()]
+    const earlier = `await add('item:1', 'a', 'b'); await load('item:1'); await add('other:1', 'x'); ${PURGE_OTHER}
+      await store.snapshots.save('item:1', { version: 0, state: 0 }); await store.snapshots.save('item:1', { version: 1, state: 1 })
+      await store.compact()`
+    await run('node', OLD, path, earlier)
+    const store = await bucket.open({}, path)
+    await store.upload()
+    const first = await store.head()
+    await store.append({ entity: 'item:2', fact: 'added' })
+    await store.compact()
+    expect(await (await bucket.restored({ asOf: first })).head()).toBe(first)
   },
 )

@@ -2,6 +2,7 @@
 // them, and names, tags and values in the filters of saved states, projections and consumers.
 
 import { stateUnreadable } from '../../base/errors.js'
+import { readBucketRecord } from '../../log/bucket-record.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readVersion } from '../../log/read/single-events.js'
@@ -71,6 +72,10 @@ export async function removeOutdatedStates(
   if (deletionEpoch === 0) return { bytes, unreadable: [] }
   /** A snapshot that is kept under several versions is listed once. */
   const unreadable = new Map<string, UnreadableState>()
+  // The engine counts a replaced snapshot of the program as removed data, which would end a bucket's restore points.
+  const { directory } = context
+  const hasBucket = directory !== undefined && (await readBucketRecord(directory)) !== undefined
+  const mayAddHead = (name: string) => !hasBucket || name.endsWith('\0')
   const examine = async (listed: ListedState): Promise<void> => {
     const { name, value, head, entity } = listed
     if (value === undefined || head === undefined) {
@@ -101,7 +106,8 @@ export async function removeOutdatedStates(
       const { forgettings = 0 } = head
       const epoch = entity === undefined ? Math.max(forgettings, deletionEpoch) : forgettings
       // A state of an earlier release gets a portable head, so that any runtime can judge it from now on.
-      if (dryRun || (epoch === forgettings && hasPortableHead(value))) return
+      const needsHead = !hasPortableHead(value) && mayAddHead(name)
+      if (dryRun || (epoch === forgettings && !needsHead)) return
       if (await state.replace('snapshot', name, value, renewedState(value, head, epoch))) return
     }
     // The value changed. A concurrent compaction may have renewed it to an earlier epoch, so examine it again.

@@ -75,7 +75,7 @@ class Reasons {
     code: Parameters<typeof warn>[0] = 'TETRALOG_STILL_READABLE',
   ): void {
     this.all.push(reason)
-    warn(code, `erase() has destroyed the keys, but is not complete. ${reason.message}`)
+    warn(code, `The keys are destroyed, but the erasure is not complete. ${reason.message}`)
   }
 
   addLimitedToken(): void {
@@ -98,7 +98,7 @@ class Reasons {
           `A process of an earlier release is the writer, so erase() could not check ${what}. Upgrade it, and call erase() again.`,
         )
       else {
-        const message = `It could not check ${what}. Call it again when this is resolved: ${messageOf(error)}`
+        const message = `erase() could not check ${what}. Call it again when this is resolved: ${messageOf(error)}`
         this.addAndWarn({ code: 'unchecked', message })
       }
       return false
@@ -172,12 +172,12 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
   if (withExpired.size > 0)
     reasons.addAndWarn({
       code: 'savedStates',
-      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members, save again without the data those states that you need, and compact the store.`,
+      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members. If you still need a state, save it again without the data. Then compact the store.`,
     })
   if (unreadable.size > 0)
     reasons.addAndWarn({
       code: 'unreadableStates',
-      message: `Saved states may have the data, and this runtime cannot read their format: ${listOf([...unreadable])}. Compact the store and call erase() again, both with the runtime that has saved them.`,
+      message: `Saved states may have the data, and this runtime cannot read their format: ${listOf([...unreadable])}. Compact the store and call erase() again, both with the runtime that has saved them, or remove them with snapshots.delete().`,
     })
 }
 
@@ -220,7 +220,7 @@ function addUnpurged(
   if (ofStore?.bucket === 'deferred' && search.hasPurgedPlaintext)
     reasons.add(
       'bucket',
-      "With deferPurge, the store's restore points may still have purged plaintext. Open the store once without that option, compact it, and call erase() again.",
+      "The store's restore points may still have purged plaintext. Compact the store while it is opened without deferPurge, and call erase() again.",
     )
 }
 
@@ -238,7 +238,7 @@ function addUnknownSubjects(
   const why = gate.isReplacement
     ? 'never had a key, or lost it with the former vault'
     : 'never had a key'
-  const message = `It has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, repeat the call.`
+  const message = `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, repeat the call.`
   reasons.addAndWarn({ code: 'unknownSubject', message }, 'TETRALOG_SUBJECT')
 }
 
