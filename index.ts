@@ -185,6 +185,7 @@ export type {
   StoreEvents,
   StoreFold,
   StoreOptions,
+  StoreSettlement,
   StoreStats,
   SubscribeOptions,
   Subscription,

@@ -1,6 +1,6 @@
 // @ts-check
 // A consumer's filter and timers in words.
-import { counted, moment, visible } from './format.js'
+import { counted, moment } from './format.js'
 
 /** @import { Due } from '../src/types/consumers.js' */
 /** @import { Filter, JsonMatch, Pattern } from '../src/types/reads.js' */
@@ -103,13 +103,4 @@ function clockText(bound, hex) {
   const [, ns] = /^([1-7][0-9a-f]{15})(?:ff)*$/.exec(hex) ?? []
   if (ns === undefined) return `clock ${sign} 0x${hex}`
   return `time ${sign} ${moment(Number(BigInt(`0x${ns}`) / 1_000_000n))}`
-}
-
-/** What a reader without the master keys gets in place of a handler's error. It is part of the file format. */
-const ENCRYPTED_ERROR = 'The message is encrypted, because it may quote personal data.'
-
-/** @param {string} error */
-export function parkedError(error) {
-  if (error !== ENCRYPTED_ERROR) return visible(error)
-  return `${error} A program with the master keys can read it with store.consumers.parked().`
 }

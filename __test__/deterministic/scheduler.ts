@@ -17,6 +17,8 @@ export class Process {
   isolatedUntil = 0
   /** Until then, its state log has no room. */
   fullUntil = 0
+  /** Until then, the engine fails the appends that contain a text. */
+  outage = { text: '', until: 0 }
   readonly pid: number
   readonly name: string
   /** How far its wall clock is ahead. */

@@ -16,6 +16,8 @@ type Fault = (typeof FAULTS)[Mode][number]
 const OUTAGES = new Set(['ERR_UNREACHABLE', 'ERR_JOURNAL', 'ERR_CONSUMER_RUNNING'])
 /** How long anything may take once the faults have stopped. */
 const TIMEOUT_MS = 180_000
+/** How long a problem may stay listed after its cause has gone. */
+const PROBLEMS_MS = 30_000
 
 export interface Failure {
   readonly code?: string
@@ -134,6 +136,20 @@ export class World {
     for (const machine of this.machines) this.#disturb('full', machine, () => {})
   }
 
+  /** Fails the appends that contain a text, for longer than any attempts last. Nodes lose their journal instead. */
+  failAppends(text: string): void {
+    if (!this.isBusy) return
+    const [writer] = this.machines as [Machine]
+    if (this.mode === 'nodes') {
+      this.#disturb('outage', writer, () => {})
+      return
+    }
+    const until = sim.now + spread(3000, 20_000)
+    note(`appends fail for ${Math.round(until - sim.now)} ms`)
+    this.#faultsEndAt = Math.max(this.#faultsEndAt, until)
+    writer.process.outage = { text, until }
+  }
+
   /** Often freezes a node just after it has put a text into the journal. Random faults would rarely hit that moment. */
   freezeAfter(text: string): void {
     this.deployment.journals.store.onEntry = (sender, entry) => {
@@ -203,6 +219,28 @@ export class World {
       for (await pause(); this.isBusy && !sim.current.isClosing; await pause()) await work()
     }
     void loop()
+  }
+
+  /** Asks for the problems again and again. Whatever else fails, that call must end, and reject only once closed. */
+  watchProblems(store: Store): void {
+    const ask = () =>
+      store.problems().catch((error: Failure) => {
+        if (error.code !== 'ERR_CLOSED') fail(`problems() fails with ${error.code}`, error.message)
+        throw error
+      })
+    this.repeat(700, () => this.attempt('problems', ask))
+  }
+
+  /** Checks that every machine's list of problems becomes empty, once their causes have gone. */
+  async checkNoProblems(): Promise<void> {
+    for (const machine of this.machines) {
+      for (const until = sim.now + PROBLEMS_MS; ; await sleep(500)) {
+        const [left] = await this.check('problems', (store) => store.problems(), machine)
+        if (left === undefined) break
+        if (sim.now > until)
+          fail(`the problem ${left.code} stays`, `${machine.name}: ${left.message}`)
+      }
+    }
   }
 
   /** Waits for something that must happen once the faults have stopped. */

@@ -2,7 +2,7 @@
 // Consumers with their lag, filters, timers and workers, and the events that they have parked.
 import { showAgain, to } from '../address.js'
 import { getJson, Problem, send } from '../api.js'
-import { dueText, duration, filterLines, parkedError } from '../consumer-text.js'
+import { dueText, duration, filterLines } from '../consumer-text.js'
 import { confirmed } from '../dialog.js'
 import { h, say, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
@@ -79,7 +79,7 @@ export async function parkedNotices(position, signal) {
         ? '. It was never delivered.'
         : `, after ${counted(parked.attempts, 'attempt')}.`,
       parked.waiting > 0 && ` ${counted(parked.waiting, 'event waits', 'events wait')} behind it.`,
-      h('code', { class: 'below' }, parkedError(parked.error)),
+      h('code', { class: 'below' }, visible(parked.error)),
     )
   }
   return Promise.all(all.filter(({ parked }) => parked > 0).map(noticeOf))
@@ -327,7 +327,7 @@ function parkedCard(name, events, count, act) {
           button('Retry', () => act('retry', name, key), key),
           button('Skip', skip, key),
         ),
-      h('pre', { class: 'error' }, parkedError(error)),
+      h('pre', { class: 'error' }, visible(error)),
       terms([
         [
           'Event',

@@ -20,6 +20,18 @@ const SUBMISSIONS = 'log/append/submissions.ts'
 /** @type {readonly Race[]} */
 export const races = [
   {
+    name: 'outage-of-the-store-uses-up-attempts',
+    workload: 'consumers',
+    mode: 'embedded',
+    edits: [
+      [
+        'features/consumers/handler/failures.ts',
+        'return passing && waitFor(passing)',
+        'return undefined',
+      ],
+    ],
+  },
+  {
     name: 'node-commits-a-lone-append-itself',
     workload: 'commands',
     mode: 'nodes',

@@ -1,6 +1,6 @@
 // Converts errors to and from the plain data that RPC sends, and defines the errors of RPC itself.
 import { messageOf } from './describe.js'
-import { CodedError, type ErrorFields, explainOlderWriter, fromNative } from './errors.js'
+import { CodedError, type ErrorFields, explainOlderWriter, fromNative, hasCode } from './errors.js'
 
 export interface ErrorData extends ErrorFields {
   readonly [field: string]: unknown
@@ -57,8 +57,14 @@ export function limitsChanged(): ErrorData {
   return { code: 'ERR_FORBIDDEN', message, needed: 'read' }
 }
 
+const REPLACED = "The server's log no longer has the event that this client saw"
+
+/** Whether a call was cut short because its server was restored. That says nothing about the caller's own checkpoint. */
+export const isLogReplaced = (error: unknown): boolean =>
+  hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && messageOf(error).startsWith(REPLACED)
+
 /** The server's log no longer has the last event that the client saw. */
 export function diverged(position: number): ErrorData {
-  const message = `The server's log no longer has the event that this client saw at position ${position}, or a deletion that it saw: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
+  const message = `${REPLACED} at position ${position}, or a deletion that it saw: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
   return { code: 'ERR_CHECKPOINT_DIVERGED', message, position }
 }

@@ -2,6 +2,7 @@
 
 import type { Delivery, Store } from '../../index.js'
 import { framesOf } from '../base/describe.js'
+import { withheld } from '../base/impersonal.js'
 import { DECRYPTS, warn } from '../base/warnings.js'
 
 /** Whether a store has keys, or an attempt has used personal data. */
@@ -10,6 +11,6 @@ export const decrypts = (source: Store | Delivery): boolean =>
 
 /** Warnings end up in logs, which `erase()` cannot reach, so a private error shows only the stack's frames. */
 export function warnOfFailure(what: string, error: unknown, isPrivate: boolean): void {
-  const text = isPrivate ? 'the message is withheld, because it may quote personal data.' : error
+  const text = isPrivate ? withheld(error) : error
   warn('TETRALOG_HANDLER_FAILED', `${what}: ${text}`, isPrivate ? framesOf(error) : undefined)
 }

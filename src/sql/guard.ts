@@ -28,6 +28,10 @@ const isUnsent = (result: unknown): boolean =>
     ? result.some(isUnsent)
     : typeof (result as { toOperationNode?: unknown } | undefined)?.toOperationNode === 'function'
 
+/** Whether a result is a thenable, or a list with one. The queries of some drivers start only when they are awaited. */
+const hasThenable = (result: unknown): boolean =>
+  isThenable(result) || (Array.isArray(result) && result.some(hasThenable))
+
 /** What a guard knows of its transaction. */
 export interface Guarded {
   readonly isReset: boolean
@@ -185,10 +189,7 @@ export class Guard<Sql> implements Gate {
 
   #call(work: (sql: Sql) => unknown): Promise<void> | undefined {
     const result = work(this.#sql)
-    // `map()` without `Promise.all()` gives a list of promises.
-    if (Array.isArray(result) && result.some(isPlainPromise))
-      return this.#finish(Promise.all(result))
-    if (isThenable(result) || this.#pending.size > 0) return this.#finish(result)
+    if (hasThenable(result) || this.#pending.size > 0) return this.#finish(result)
     this.#check(result)
     return undefined
   }
@@ -198,7 +199,8 @@ export class Guard<Sql> implements Gate {
     this.#hasWaited = true
     if (this.#driver.changes) this.#watch(this.#scope as Scope)
     try {
-      const result = isThenable(promised) ? await promised : promised
+      let result = isThenable(promised) ? await promised : promised
+      while (hasThenable(result)) result = await Promise.all((result as unknown[]).flat(Infinity))
       while (this.#pending.size > 0) {
         await Promise.all(this.#pending)
         await nextTurn()

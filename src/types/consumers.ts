@@ -242,6 +242,16 @@ export interface Settlement<Id extends number | string = number> {
   readonly error?: string | undefined
 }
 
+/** A {@link Settlement} as a `Store` takes it. */
+export interface StoreSettlement<Id extends number | string = number>
+  extends Omit<Settlement<Id>, 'error'> {
+  /**
+   * The error for the events in `retry` and `park`, or its message. Without `encryption`, the message is saved in
+   * plaintext. Pass the error itself, so that an outage of the store uses up no attempt of the events in `retry`.
+   */
+  readonly error?: string | Error | undefined
+}
+
 /** The result of {@link Consumers.settle}. */
 export interface SettleResult<Id extends number | string = number> {
   /**
@@ -342,9 +352,9 @@ export interface ConsumerInfo {
    */
   readonly error: string | undefined
   /**
-   * Why the consumer cannot run or save its progress, and since when, for example because the disk is full. It keeps
-   * trying. Present only meanwhile, and in a cluster only on the node that runs the consumer. A worker that cannot
-   * reach the store warns in its own process instead.
+   * Why the consumer cannot run or save its progress, or why its events wait for the store, and since when. It keeps
+   * trying. Present only meanwhile. In a cluster, only the node that runs the consumer knows that it cannot run or save.
+   * A worker that cannot reach the store warns in its own process instead.
    */
   readonly problem?: string
   /** Whether any process is running the consumer. */
@@ -422,14 +432,14 @@ export interface Consumers<Events extends EventType = AnyEvents> {
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if this consumer did not issue one of the leases. Nothing is changed
    *   then.
    */
-  settle(name: string, settlement: Settlement<string>): Promise<SettleResult<string>>
+  settle(name: string, settlement: StoreSettlement<string>): Promise<SettleResult<string>>
   /**
    * Reports the outcome of received events by their positions. A position stands for whichever lease the event has now,
    * so once your lease has expired, send only `done` this way.
    *
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if one of the positions has not been delivered.
    */
-  settle(name: string, settlement: Settlement): Promise<SettleResult>
+  settle(name: string, settlement: StoreSettlement): Promise<SettleResult>
   /** Lists all consumers, ordered by name. */
   list(): Reading<ConsumerInfo>
   /** Returns the status of a consumer, or `undefined` if there is none with this name. */

@@ -11,7 +11,8 @@
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
  * - `VAULT_FAILING`: the vault has one of these problems, or is not the store's.
  * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
- * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, or a failing event holds up all its others.
+ * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, or a failing event
+ *   holds up all its others.
  * - `CONSUMER_PAUSED`: none of a consumer's events succeed.
  * - `DEAD_LETTERS`: a consumer has given up on some events.
  * - `PROJECTION_STOPPED`: a projection has ended with an error, or events are waiting for a SQL projection that no

@@ -1,10 +1,12 @@
 // Replaces binding.mjs: the real engine, with its calls under the scheduler.
+import { failedOutcomes } from '../../../src/log/append/receipt.js'
 import type {
   NativeNode,
   NativeOpenOptions,
   NativeStatePage,
   NativeStore,
 } from '../../../src/native/addon.js'
+import { APPEND } from '../../../src/native/layouts.js'
 import { chance, pick } from '../random.js'
 import {
   fail,
@@ -57,6 +59,19 @@ const [realStore, realNode] = [
 ]
 
 /** What one process has of the engine. */
+/** Fails an append during an outage: either before it is written, or afterwards, as when the bucket does not confirm it. */
+function outcomeInOutage(append: Buffer, write: () => unknown): Uint8Array | undefined {
+  const { text, until } = sim.current.outage
+  if (until <= sim.now || !append.includes(text)) return undefined
+  const error = pick([
+    { code: 'ERR_DISK_FULL', retryable: true, written: false },
+    { code: 'ERR_BUCKET', reason: 'refused', retryable: false, written: true },
+  ])
+  if (error.written) write()
+  const sequence = append.readUInt32LE(APPEND.sequence)
+  return failedOutcomes([sequence], { ...error, message: 'The store has an outage.' })
+}
+
 class Engine {
   readonly jobs: Jobs
   readonly stores = new Map<NativeStore, OnOutcomes>()
@@ -84,8 +99,9 @@ class Engine {
     const outcomes: Uint8Array[] = []
     for (let at = 0, end = 0; at < bytes.length; at = end) {
       end = at + bytes.readUInt32LE(at)
-      const outcome = realStore.appendSync.call(store, bytes.subarray(at, end), new Uint8Array(0))
-      outcomes.push(outcome as Uint8Array)
+      const one = bytes.subarray(at, end)
+      const write = () => realStore.appendSync.call(store, one, new Uint8Array(0)) as Uint8Array
+      outcomes.push(outcomeInOutage(one, write) ?? write())
     }
     this.jobs.settle()
     this.stores.get(store)?.(Buffer.concat(outcomes))
@@ -159,7 +175,8 @@ const overrides: Partial<NativeStore> & ThisType<NativeStore> = {
       throw new Error(KILLED)
     }
     note('commit on this thread')
-    const outcome = appendSync.call(this, bytes, out)
+    const write = () => appendSync.call(this, bytes, out)
+    const outcome = outcomeInOutage(Buffer.from(bytes), write) ?? write()
     engine().jobs.settle()
     return outcome
   },

@@ -52,7 +52,10 @@ class Checks {
 
   #isBehind(parked: readonly Parked[], event: ModelEvent): boolean {
     const own = keyOf(this.#consumer, event)
-    return parked.some(({ key, position }) => key === own && position <= event.position)
+    const { reorders } = this.#run.mix
+    return parked.some(
+      ({ key, position }) => (reorders || key === own) && position <= event.position,
+    )
   }
 
   async handledOrParked(): Promise<void> {
@@ -166,4 +169,5 @@ export async function checkConsumers(run: ConsumerRun): Promise<void> {
     (await store.query({ fact: 'done' }).toArray()).map(({ entity }) => entity),
   )
   if (new Set(effects).size < effects.length) fail("a handler's append is stored twice")
+  await world.checkNoProblems()
 }

@@ -21,6 +21,9 @@ export interface ModelDelivery {
   readonly at: number
   readonly process: Process
   readonly signal: AbortSignal
+  readonly attempt: number
+  /** Whether its append has failed, or is still under way. */
+  metOutage?: boolean
   doneAt?: number
 }
 

@@ -12,10 +12,17 @@ import { between, chance, pick, random, spread } from '../random.js'
 import { fail, note, type Process, remark, sim, sleep, wallTime } from '../scheduler.js'
 import { type Failure, World } from '../world.js'
 import { checkConsumers } from './consumer-checks.js'
-import { ConsumerModel, isHandled, keyOf, type ModelConsumer } from './consumer-model.js'
+import {
+  ConsumerModel,
+  isHandled,
+  keyOf,
+  type ModelConsumer,
+  type ModelDelivery,
+} from './consumer-model.js'
 import { Purging } from './purging.js'
 
 const MAX_EVENTS = 48
+const MAX_OUTAGES = 2
 
 /**
  * With 'expiry', a retention rule takes the place of deletions. With 'dead-letters', most events are parked, consumers
@@ -25,6 +32,7 @@ type Focus = 'consumers' | 'expiry' | 'dead-letters'
 
 /** Draws the settings of a run. Each run leaves some features out altogether. */
 function mixOf(focus: Focus) {
+  const reorders = focus !== 'dead-letters' && chance(0.15)
   const isAimed = focus === 'dead-letters'
   const removals = ['delete', 'deleteOne', 'redact', 'redactOne'] as const
   return {
@@ -47,7 +55,10 @@ function mixOf(focus: Focus) {
         ? { name: 'recent', match: { entity: 'user:*' }, maxCount: pick([1, 3]) }
         : undefined,
     compacts: chance(isAimed ? 0.7 : 0.5),
-    unparks: chance(0.7),
+    // Each start has another order, as in deployments and rollbacks. The model cannot follow a skip through that.
+    reorders,
+    unparks: !reorders && chance(0.7),
+    outages: chance(0.5),
     reopens: chance(isAimed ? 1 : 0.5),
   }
 }
@@ -62,14 +73,20 @@ function consumerOf(name: string, fact: string, own: ConsumerOptions): ModelCons
       [100, 1000],
     ]),
     onRetry() {},
+    onParked({ event, error }) {
+      const { code } = error as Failure
+      if (code !== undefined) fail(`an event is parked for ${code}`, event.position)
+    },
     ...own,
   }
   return { name, fact, options, running: new Map(), open: new Map() }
 }
 
-function drawConsumers(focus: Focus): ModelConsumer[] {
+const ORDERS = ['entity', 'entity', 'entity', 'log', 'none'] as const
+
+function drawConsumers(focus: Focus, reorders: boolean): ModelConsumer[] {
   const distribute = chance(focus === 'dead-letters' ? 0.5 : 0.25)
-  const order = pick(['entity', 'entity', 'entity', 'log', 'none'])
+  const order = reorders ? 'none' : pick(ORDERS)
   const jobs = consumerOf('jobs', 'job', { order, distribute })
   const timers = consumerOf('timers', 'timer', {
     due: { at: 'payload.dueAt' },
@@ -86,12 +103,13 @@ export class ConsumerRun {
   readonly model: ConsumerModel
   readonly purging: Purging
   #appended = 0
+  #outages = 0
   #operator: Process | undefined
 
   constructor(mode: Mode, focus: Focus) {
     this.world = new World(mode)
     this.mix = mixOf(focus)
-    this.consumers = drawConsumers(focus)
+    this.consumers = drawConsumers(focus, this.mix.reorders)
     this.model = new ConsumerModel(this.mix.shares)
     this.purging = new Purging(this.world)
     remark(JSON.stringify([this.mix, this.consumers.map(({ options }) => options)]))
@@ -102,6 +120,7 @@ export class ConsumerRun {
     const { operateMs, rule } = mix
     for (const consumer of this.consumers) void this.#consume(store, machine, consumer)
     world.repeat(mix.appendMs, () => this.#appended < MAX_EVENTS && this.#append(store))
+    world.watchProblems(store)
     if (mix.removals.length > 0) world.repeat(operateMs, () => this.#remove(store))
     if (mix.compacts) world.repeat(3 * operateMs, () => this.purging.compact(store, machine))
     if (mix.unparks) world.repeat(operateMs, () => this.#unpark(store))
@@ -119,7 +138,9 @@ export class ConsumerRun {
     }
     const pause = () => sleep(world.isBusy ? spread(mix.closedMs[0], mix.closedMs[1]) : 200)
     for (const process = sim.current; !process.isClosing; await pause()) {
-      const consume = () => store.consume(name, { fact }, handler, options)
+      const order =
+        mix.reorders && !options.due && !options.distribute ? pick(ORDERS) : options.order
+      const consume = () => store.consume(name, { fact }, handler, { ...options, order })
       const consumer = (await world.attempt(`consume ${name}`, consume))?.value
       if (!consumer) continue
       open.set(machine, { consumer, process })
@@ -143,7 +164,7 @@ export class ConsumerRun {
   async #handle(
     consumer: ModelConsumer,
     recorded: RecordedEvent,
-    { append, signal }: Delivery,
+    { append, attempt, signal }: Delivery,
   ): Promise<void> {
     const { world, model, mix } = this
     const { position } = recorded
@@ -164,13 +185,30 @@ export class ConsumerRun {
       if (other?.process === sim.current && !other.signal.aborted)
         fail('one key runs twice at once', position)
     }
-    const delivery = { at: sim.now, process: sim.current, signal }
+    const before = deliveries.at(-1)
+    // Only a crash or an expired lease can use up an attempt of a handler that the store has failed.
+    if (
+      before?.metOutage &&
+      attempt > before.attempt &&
+      world.faults === 0 &&
+      world.mode !== 'nodes'
+    )
+      fail('an outage of the store uses up an attempt', position)
+    const delivery: ModelDelivery = { at: sim.now, process: sim.current, signal, attempt }
     consumer.running.set(key, delivery)
     deliveries.push(delivery)
     try {
       const isSlow = world.isBusy && chance(plan === 'slow' ? 0.3 : mix.shares.slow / 3)
       if (mix.handleMs > 0) await sleep(isSlow ? spread(500, 2500) : spread(0.1, mix.handleMs))
-      if (plan === 'effect') await append({ entity: `effect:${position}`, fact: 'done' })
+      if (plan === 'effect') {
+        if (mix.outages && this.#outages < MAX_OUTAGES && chance(0.5)) {
+          this.#outages++
+          world.failAppends('effect:')
+        }
+        delivery.metOutage = true
+        await append({ entity: `effect:${position}`, fact: 'done' })
+        delivery.metOutage = false
+      }
       const fails = world.isBusy && event.failures-- > 0
       if (plan === 'poison' && !model.isHealed) throw new PermanentError(`poison ${secret}`)
       if (plan === 'flaky' && fails) throw new Error(`flaky ${secret}`)

@@ -24,6 +24,7 @@ import type { Consumer } from '../../types/index.js'
 import { EventDelivery } from './handler/delivery.js'
 import { OwnedConsumer } from './handler/owned-consumer.js'
 import type { Handler } from './job.js'
+import { NewestDelivery } from './newest-delivery.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { Worker } from './pull/worker.js'
 import { newOwner } from './run/start.js'
@@ -40,7 +41,9 @@ export async function consume(
   const name = consumerName(rawName)
   const named = followedFilters(match, 'filter')
   const filters = context.session.personal?.forWriter(named, 'filter', 'a consumer') ?? named
-  const traced = tracedHandler(context.path, name, handlerOf<Handler>(rawHandler))
+  const newestDelivery = new NewestDelivery(context)
+  const noting = newestDelivery.noting(handlerOf<Handler>(rawHandler))
+  const traced = tracedHandler(context.path, name, noting)
   const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
   const given = consumerOptions(rawOptions)
   const options = { ...given, durability: context.durability.ofDelivery(given.durability) }
@@ -60,7 +63,8 @@ export async function consume(
     // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
     const [start] = await Promise.all([present, context.order.settled()])
     await warnOfRules(context, name, { filters, due: options.due })
-    const job = { context, name, filters, handler, options, start, holder: newOwner() }
+    const holder = newOwner()
+    const job = { context, name, filters, handler, newestDelivery, options, start, holder }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)
   } catch (error) {
     onEnd()

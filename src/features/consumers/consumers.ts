@@ -39,12 +39,10 @@ export function consumersOf(context: StoreContext): Consumers {
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
     withReadableError(session.keys, saved)
-  const get = async (name: string): Promise<ConsumerInfo | undefined> => {
+  const savedInfo = async (name: string): Promise<ConsumerInfo | undefined> => {
     const info = await writer().call(GET_CONSUMER, name)
     // A writer of an earlier release reports neither timers nor workers.
-    return (
-      info && readable({ ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] })
-    )
+    return info && { ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] }
   }
   return {
     create: async (name, match, options) => createConsumer(context, name, match, options),
@@ -58,12 +56,15 @@ export function consumersOf(context: StoreContext): Consumers {
           const infos = await writer()
             .call(GET_CONSUMERS, names)
             .catch((error: unknown) =>
-              isUnknownCall(error) ? Promise.all(names.map(get)) : Promise.reject(error),
+              isUnknownCall(error) ? Promise.all(names.map(savedInfo)) : Promise.reject(error),
             )
           yield Promise.all(infos.filter((info) => info !== undefined).map(readable))
         }
       }),
-    get: async (name) => get(consumerName(name)),
+    async get(name) {
+      const info = await savedInfo(consumerName(name))
+      return info && readable(info)
+    },
     parked(given) {
       const name = consumerName(given)
       return new Listing(`what '${name}' has parked`, async function* () {

@@ -18,6 +18,8 @@ import type { RecordedEvent } from '../../types/index.js'
  * recognised when it is read, so it must not change.
  */
 const ENCRYPTED = 'The message is encrypted, because it may quote personal data.'
+export const HOW_TO_READ =
+  'To read the message, call consumers.get() or consumers.parked() in a program that has the keys.'
 const ERASED = 'The message was erased with the personal data that it may have quoted.'
 /** What earlier releases save in place of `ERASED`. */
 const FORMERLY_ERASED = 'The message was erased with the personal data of its event.'
@@ -69,14 +71,24 @@ export async function savedMessage(
   return `${encrypted(messageKey(errorKey, own), own, message)} ${errorKey.generation}`
 }
 
-/** Returns `saved` with its `error` decrypted, or replaced by an explanation if a key is unavailable. */
+/**
+ * Returns `saved` with its `error` decrypted. If that is not possible, the error says why, after the summary that the
+ * writer has sent with it.
+ */
 export async function withReadableError<T extends { readonly error: string | undefined }>(
   keys: DataKeys | undefined,
   saved: T,
 ): Promise<T> {
-  if (!saved.error?.startsWith(ENCRYPTED)) return saved
-  const reading = keys && decrypted(keys, saved.error).catch(() => undefined)
-  return { ...saved, error: (await within(VAULT_MS, reading, undefined)) ?? ENCRYPTED }
+  const { errorSummary, ...rest } = saved as T & { readonly errorSummary?: string }
+  const shown = (error: string | undefined) => ({ ...rest, error }) as unknown as T
+  const explained = (why: string) => shown(errorSummary ? `${errorSummary} ${why}` : why)
+  const { error } = saved
+  if (error === undefined || !isProtected(error)) return shown(error)
+  if (!error.startsWith(ENCRYPTED)) return explained(error)
+  const reading = keys && decrypted(keys, error).catch(() => undefined)
+  const text = await within(VAULT_MS, reading, undefined)
+  if (text === undefined) return explained(`${ENCRYPTED} ${HOW_TO_READ}`)
+  return text === ERASED ? explained(text) : shown(text)
 }
 
 async function decrypted(keys: DataKeys, saved: string): Promise<string | undefined> {

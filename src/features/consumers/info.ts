@@ -12,6 +12,7 @@ import { type Progress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
 import { type ConsumerRecord, decodeConsumer } from './state/records.js'
 import { ConsumerState } from './state/state.js'
+import { waitProblem } from './store-waits.js'
 
 const MAX_NAMES = 1024
 
@@ -61,10 +62,12 @@ async function infoOf(
 ): Promise<ConsumerInfo> {
   const { session, owners, pullConsumers } = context
   const { filters, order, due, pull } = record
-  const { value: own, problem } = (await owners.ask(name, 'progress')) ?? {}
+  const { value: own, problem: ofOwner } = (await owners.ask(name, 'progress')) ?? {}
   const progress = own ?? (await savedProgress(context, name, record))
   const { position, done, missed, unfinished, parked, error, paused, nextDueAt } = progress
   const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
+  const { errorSummary, wait } = progress
+  const problem = ofOwner ?? (running && wait && waitProblem(name, wait))
   return {
     name,
     position: order === 'log' ? done : position,
@@ -75,6 +78,7 @@ async function infoOf(
     scheduled: progress.scheduled ?? 0,
     nextDueAt: nextDueAt === undefined ? undefined : new Date(nextDueAt),
     error,
+    ...(errorSummary && { errorSummary }),
     ...(problem && { problem }),
     running,
     paused,

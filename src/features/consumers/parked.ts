@@ -53,9 +53,10 @@ export async function* listParked(
   consumer: ConsumerRecord,
 ): AsyncGenerator<Parked[], void> {
   const describe = async ([key, record]: KeyPage[number]): Promise<Parked> => {
-    const { position, attempts, error, parkedAt = 0 } = record
+    const { position, attempts, error, errorSummary, parkedAt = 0 } = record
     const waiting = await eventsOfKey(context.session, consumer, key, { after: position }).count()
-    return { key, position, waiting, attempts, error, parkedAt: new Date(parkedAt) }
+    const summary = errorSummary && { errorSummary }
+    return { key, position, waiting, attempts, error, ...summary, parkedAt: new Date(parkedAt) }
   }
   for await (const page of parkedKeys(context, name, consumer)) {
     yield Promise.all(page.slice(0, 1).map(describe))

@@ -14,6 +14,8 @@ export interface Progress {
   readonly unfinished: number
   readonly parked: number
   readonly error: string | undefined
+  readonly errorSummary?: string | undefined
+  readonly wait?: WaitingSummary['wait']
   readonly paused: boolean
   /** The timers that are due, and neither done nor parked. */
   readonly overdue?: number
@@ -35,8 +37,10 @@ export async function progressOf(
   now: number,
   { waiting, started, unstarted, ...rest }: ProgressInputs,
 ): Promise<Progress> {
-  const { parked, first = Infinity, newest } = waiting
-  const common = { ...rest, unfinished: waiting.unfinished + started, parked, error: newest?.error }
+  const { parked, first = Infinity, newest, wait } = waiting
+  const { error, errorSummary } = newest ?? {}
+  const unfinished = waiting.unfinished + started
+  const common = { ...rest, unfinished, parked, error, errorSummary, wait }
   if (unstarted === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
   const scheduled = timers.size + unstarted.length
   return {

@@ -1,10 +1,11 @@
 // Counts and reports the failed attempts of a projection into another database.
 
 import { framesOf, messageOf } from '../../base/describe.js'
+import { impersonalSummary, withheld } from '../../base/impersonal.js'
 import { backoffMs } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import type { DataKeys } from '../../log/codec/envelope.js'
-import { savedMessage } from '../consumers/encrypted-errors.js'
+import { HOW_TO_READ, savedMessage } from '../consumers/encrypted-errors.js'
 import type { Status } from './lease.js'
 import type { Definition } from './options.js'
 import type { TargetFailure } from './tables.js'
@@ -15,8 +16,6 @@ const BACKOFF = [100, 5000] as const
  */
 const ATTEMPTS_BEFORE_WARNING = 5
 const MAX_MESSAGE_LENGTH = 1000
-const LEFT_OUT = 'The reason is left out, because it may quote personal data.'
-const WITHHELD = `${LEFT_OUT} onRetry gets it.`
 
 function reasonOf(error: unknown): string {
   // Query builders wrap the driver's error, which has the reason. A failure to connect to several addresses has only a
@@ -59,7 +58,7 @@ export class Failures {
     const keys = this.#keys
     const isEncrypted = keys !== undefined && (event !== undefined || !isOutage)
     const isPlain = tracked !== undefined && tracked.use === undefined
-    const message = `${what}: ${isEncrypted && !isPlain ? WITHHELD : reason}`
+    const message = `${what}: ${isEncrypted && !isPlain ? `${withheld(error)} ${HOW_TO_READ}` : reason}`
     const saved = isEncrypted
       ? await savedMessage(
           tracked ?? { keys, erasedUpTo: keys.erasedUpTo, use: 'anybody' },
@@ -67,7 +66,9 @@ export class Failures {
           `${what}: ${reason}`,
         )
       : message
-    this.newest = { error: (from === undefined ? undefined : this.#substitute) ?? saved, isOutage }
+    const substitute = from === undefined ? undefined : this.#substitute
+    const summary = isEncrypted ? `${what}: ${impersonalSummary(error)}` : undefined
+    this.newest = { error: substitute ?? saved, summary, isOutage }
 
     try {
       onRetry?.({ event, attempt, error })
@@ -90,7 +91,7 @@ export class Failures {
   /** Records the error that stops the projection, and returns its message as it may be saved and logged. */
   stop(error: unknown): string {
     const isSecret = this.#keys !== undefined && this.#hasListenerThrown
-    this.newest = { error: isSecret ? LEFT_OUT : messageOf(error), isOutage: false }
+    this.newest = { error: isSecret ? withheld(error) : messageOf(error), isOutage: false }
     return this.newest.error
   }
 

@@ -24,7 +24,10 @@ export interface Status {
   readonly position: number
   /** See `ConsumerRecord`. */
   readonly plainAt: string | undefined
-  readonly failure: { readonly error: string; readonly isOutage: boolean } | undefined
+  /** `summary` is set if `error` is encrypted. */
+  readonly failure:
+    | { readonly error: string; readonly summary?: string | undefined; readonly isOutage: boolean }
+    | undefined
 }
 
 export interface LeaseHolder {
@@ -133,13 +136,14 @@ export class ProjectionLease {
       unfinished: failure === undefined ? 0 : 1,
       parked: 0,
       error: failure?.error,
+      errorSummary: failure?.summary,
       paused: failure?.isOutage === true,
     }
   }
 
   #record(isLast: boolean): ConsumerRecord {
-    const { position, unfinished, error } = this.#progress()
-    const newest = error === undefined ? undefined : { key: '', error, failedAt: 0 }
+    const { position, unfinished, error, errorSummary } = this.#progress()
+    const newest = error === undefined ? undefined : { key: '', error, errorSummary, failedAt: 0 }
     return {
       isExternal: true,
       plainAt: this.#holder.status().plainAt,

@@ -1,6 +1,7 @@
 // The main loop of a projection into another database. It applies events while this process has the lease, and
 // otherwise watches the checkpoint. No other code queries the database, so the projection's queries never overlap.
 
+import { isLogReplaced } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { onAbort } from '../../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
@@ -209,7 +210,8 @@ export class Runner implements LeaseHolder {
       this.#mustCheck = false
     } catch (error) {
       const { name, rebuildAfterRestore } = this.#definition
-      if (!rebuildAfterRestore || !hasCode(error, 'ERR_CHECKPOINT_DIVERGED')) throw error
+      const isLost = hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && !isLogReplaced(error)
+      if (!rebuildAfterRestore || !isLost) throw error
       await this.#tables.rebuild()
       warn(
         'TETRALOG_PROJECTION_REBUILT',
@@ -253,6 +255,7 @@ export class Runner implements LeaseHolder {
     const start = { after: tables.state.checkpoint }
     this.#failures.beginAttempt()
     this.#refuseOtherLog = this.#context.session.guardLog()
+    this.#synced = -1
     const events = subscribe(this.#context.session, this.filters, start, 1).unref()
     const batches = events.batches()[Symbol.asyncIterator]()
     const missedBefore = start.after === '' ? 0 : lease.missed
@@ -306,6 +309,7 @@ export class Runner implements LeaseHolder {
     // A checkpoint alone asks for no upload.
     const isLimited = this.#awaitsBucket && this.#passed > tables.position
     const position = Math.min(this.#passed, isLimited ? await this.#confirm(-1) : Infinity)
+    this.#refuseOtherLog()
     if (position > tables.position) {
       const passed = await checkpointAt(this.#context.session, position)
       if (typeof passed === 'string') return this.#commit([], passed)
@@ -319,6 +323,8 @@ export class Runner implements LeaseHolder {
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
     const position = positionOf(checkpoint || -1)
     await (this.#awaitsBucket ? this.#confirm(position) : this.#syncUpTo(position))
+    // A restored server has confirmed or synced other events than those that were read.
+    this.#refuseOtherLog()
     return this.#tables.commit(events, checkpoint)
   }
 
@@ -326,14 +332,8 @@ export class Runner implements LeaseHolder {
     return this.#context.durability.appliesToDelivery(this.#definition.durability)
   }
 
-  async #confirm(position: number): Promise<number> {
-    const confirmed = await this.#confirming.retry(
-      () => this.#context.durability.confirm(position),
-      mayConfirmLater,
-    )
-    // A restored server has confirmed other events than those that were read.
-    this.#refuseOtherLog()
-    return confirmed
+  #confirm(position: number): Promise<number> {
+    return this.#confirming.retry(() => this.#context.durability.confirm(position), mayConfirmLater)
   }
 
   #advance(position: number, applied: number): void {
@@ -366,11 +366,10 @@ export class Runner implements LeaseHolder {
     if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && state.revision >= 0) {
       // Only a server can go back while it is in use. Otherwise the tables were changed by another copy of the store,
       // and the two would rebuild them in turn.
-      const mayBeRestored = this.#context.session.isRemote && !this.#mustCheck
-      if (!mayBeRestored || !this.#definition.rebuildAfterRestore)
-        throw diverged(this.#definition.name, state, this.#context.info.id)
+      const mayBeRestored =
+        isLogReplaced(error) || (this.#context.session.isRemote && !this.#mustCheck)
+      if (!mayBeRestored) throw diverged(this.#definition.name, state, this.#context.info.id)
       this.#mustCheck = true
-      this.#synced = -1
       return 0
     }
     if (isClosing || !(error instanceof TargetFailure)) throw error

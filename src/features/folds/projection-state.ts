@@ -2,7 +2,9 @@
 // answers the writer, which asks projections to catch up and save before a retention rule expires their events.
 
 import { messageOf } from '../../base/describe.js'
+import { isLogReplaced } from '../../base/error-data.js'
 import { fromNative, hasCode } from '../../base/errors.js'
+import { withheld } from '../../base/impersonal.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
@@ -122,7 +124,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     this.#register()
     this.#end = (error) => {
       // The writer puts the reason into a warning, so it must not be a message that could quote decrypted data.
-      const reason = () => (input.hasPlaintext ? 'it stopped with an error' : messageOf(error))
+      const reason = () => (input.hasPlaintext ? withheld(error) : messageOf(error))
       this.#running.abort(error === undefined ? undefined : reason())
       context.ownProjections.delete(this)
       this.#heartbeat?.stop()
@@ -136,10 +138,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       signal: this.#running.signal,
       ask: (request: ProjectionRequest) => this.#answer(request),
     }
-    // Errors are ignored here, because invalid filters also make `#begin()` fail.
+    // Other errors are ignored here, because invalid filters also make `#begin()` fail.
     this.#context.writer
       .call(RUN_PROJECTION, { key: this.key, filters: this.filters }, call)
-      .catch(() => {})
+      .catch((error: unknown) => isLogReplaced(error) && !call.signal.aborted && this.#register())
   }
 
   /** Continues under the key of an earlier run whose filters had another order. */
@@ -254,7 +256,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       hasCode(error, 'ERR_JOURNAL')
         ? ''
         : this.#input.hasPlaintext
-          ? 'it failed with an error'
+          ? withheld(error)
           : (fromNative(error) as Error).message,
     )
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }

@@ -13,6 +13,7 @@ import {
   PAYLOAD_MAX_BYTES,
   payloadRefused,
 } from '../../base/errors.js'
+import { withheld } from '../../base/impersonal.js'
 import { packingBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
 import { parseJson } from '../../base/platform.js'
 import { isSystemEvent } from '../../base/system-events.js'
@@ -335,7 +336,8 @@ function validate(
 
 function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): Error {
   if (error instanceof CodedError) return error
-  if (isEncrypted) return invalidArgument(argument, `made its schema throw: ${WITHHELD}`)
+  if (isEncrypted)
+    return invalidArgument(argument, `made its schema throw: ${withheld(error).slice(0, -1)}`)
   const reason = isNativeError(error) ? error.message : 'see the cause'
   return invalidArgument(argument, `made its schema throw: ${reason}`, undefined, { cause: error })
 }

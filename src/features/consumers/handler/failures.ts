@@ -3,17 +3,20 @@
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
 import { framesOf } from '../../../base/describe.js'
-import { hasCode, type TetralogError } from '../../../base/errors.js'
+import { hasCode } from '../../../base/errors.js'
 import { isPermanent, isRetryLater } from '../../../base/handler-errors.js'
+import { withheld } from '../../../base/impersonal.js'
 import { queueMicrotask } from '../../../base/platform.js'
-import { isFirstWarning, warn } from '../../../base/warnings.js'
+import { warn } from '../../../base/warnings.js'
 import { asStored } from '../../../log/read/event.js'
 import type { KeyUse } from '../../../log/read/key-use.js'
 import { isUndecryptable, SkippedEvents } from '../../../log/read/undecryptable.js'
 import type { Failure, RecordedEvent } from '../../../types/index.js'
+import { HOW_TO_READ } from '../encrypted-errors.js'
 import type { HandlerJob } from '../job.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import type { Deferral, Outcome } from '../run/retries.js'
+import { passingErrorIn, waitFor, warnOfWait } from '../store-waits.js'
 
 export const PARKED = 'The event is parked until you call consumers.retry() or skip().'
 
@@ -31,26 +34,14 @@ export function causeOf(error: unknown, event: RecordedEvent): 'permanent' | 'ev
   return isErased ? 'event' : 'unknown'
 }
 
-/** An event that lacks a field waits for a process that understands it, which then gets it within this time. */
-export const MISSING_FIELD_DEFERRAL: Deferral = { retryAfterMs: 1000 }
-
-/** Returns the ERR_MISSING_FIELD that an error is, or wraps. A handler's own commands may throw it too. */
-const missingFieldIn = (error: unknown): TetralogError<'ERR_MISSING_FIELD'> | undefined =>
-  [error, Object(error).cause].find((one) => hasCode(one, 'ERR_MISSING_FIELD'))
-
 /** Returns when to deliver an event again, if the error uses up no attempt. */
 export function deferralOf(error: unknown): Deferral | undefined {
-  if (!isRetryLater(error)) return missingFieldIn(error) && MISSING_FIELD_DEFERRAL
-  const { when } = error
-  return typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
-}
-
-export function warnOfMissingField(
-  consumer: string,
-  { fact, message }: TetralogError<'ERR_MISSING_FIELD'>,
-): void {
-  if (isFirstWarning('waits for a field', `${consumer}\0${fact}`))
-    warn('TETRALOG_MISSING_FIELD', `The consumer '${consumer}' is waiting. ${message}`)
+  if (isRetryLater(error)) {
+    const { when } = error
+    return typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
+  }
+  const passing = passingErrorIn(error)
+  return passing && waitFor(passing)
 }
 
 export class FailureReports {
@@ -75,10 +66,10 @@ export class FailureReports {
 
   /** Reports a deferral, unless the handler has asked for it. */
   deferred(failure: Failure): void {
-    const error = isRetryLater(failure.error) ? undefined : missingFieldIn(failure.error)
+    const error = isRetryLater(failure.error) ? undefined : passingErrorIn(failure.error)
     if (error === undefined) return
     const { onRetry } = this.#options
-    if (onRetry === undefined) warnOfMissingField(this.#name, error)
+    if (onRetry === undefined) warnOfWait(this.#name, error)
     notify(onRetry, failure)
   }
 
@@ -97,9 +88,7 @@ export class FailureReports {
     this.#hasWarnedOf[kind] = true
     // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = use !== undefined
-    const text = isPrivate
-      ? 'the message is withheld, because it may quote personal data.'
-      : textOf(error)
+    const text = isPrivate ? `${withheld(error)} ${HOW_TO_READ}` : textOf(error)
     const stack = isNativeError(error) ? (error.stack ?? '') : ''
     warn(
       'TETRALOG_HANDLER_FAILED',

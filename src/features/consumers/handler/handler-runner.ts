@@ -1,6 +1,7 @@
 // Delivers events to a handler in the process that owns the consumer. It takes keys from the schedule, calls the
 // handler, and reports each result to the retry policy in `run/retries.ts`.
 
+import { impersonalSummary } from '../../../base/impersonal.js'
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { isThenable } from '../../../base/thenable.js'
 import { syncStore } from '../../../log/close.js'
@@ -246,7 +247,8 @@ export class HandlerRunner implements DeliveryStrategy {
       this.#succeeded(key, event)
     } else {
       const message = encrypted ?? textOf(error)
-      this.#fail(key, event, { cause: causeOf(error, event), message, error }, use)
+      const summary = encrypted && impersonalSummary(error)
+      this.#fail(key, event, { cause: causeOf(error, event), message, summary, error }, use)
     }
   }
 

@@ -70,6 +70,7 @@ export class OwnedConsumer implements Consumer {
       ...{ context, name, holder },
       prepare: (lost) => this.#prepare(lost),
       standBy: () => this.#standBy(),
+      checkRestored: () => job.newestDelivery.refuseIfLost(),
       onBegin: () => {
         if (context.shutdown.isClosing) throw closed()
         options.signal?.throwIfAborted()
@@ -135,8 +136,11 @@ export class OwnedConsumer implements Consumer {
     const { signal } = ownership
     const ask = (signal: AbortSignal) =>
       context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })
+    // After a restore, the position may be that of a lost event.
+    const refuseOtherLog = context.session.guardLog()
     for (;;) {
       caller?.throwIfAborted()
+      refuseOtherLog()
       if (ownership.isClosing) throw consumerClosed(name)
       const running = this.#running
       try {

@@ -9,6 +9,7 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import { LogQuery } from '../../../log/read/query.js'
 import { checkpointBefore } from '../../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../../types/index.js'
+import { GET_CONSUMER } from '../calls.js'
 import type { Job } from '../job.js'
 import { refuseWithoutDue } from '../run/regrouping.js'
 import { scheduleTimer } from '../run/timers.js'
@@ -47,17 +48,20 @@ export async function beginStandby(
   if (isNew) refuseWithoutDue(name, record, job.options)
   const { since, holder: owner } = record
   const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
-  if (isOwnProcess && owner.holding !== holder.holding) warnOfOwnProcess(name)
+  if (isOwnProcess && owner.holding !== holder.holding) await warnOfOwnProcess(job)
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = filtersIdOf(filters)
   if (waits === filtersIdOf(record.filters)) return { since, after }
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
 }
 
-function warnOfOwnProcess(consumer: string): void {
+/** A restored record can name an owner that has long ended, so this asks whether the consumer is really running. */
+async function warnOfOwnProcess({ context, name }: Job): Promise<void> {
+  const info = await context.writer.call(GET_CONSUMER, name).catch(() => undefined)
+  if (!info?.running) return
   warn(
     'TETRALOG_CONSUMER_TWICE',
-    `The consumer '${consumer}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, reuse the earlier Store, and close its consumer first.`,
+    `The consumer '${name}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, reuse the earlier Store, and close its consumer first.`,
   )
 }
 

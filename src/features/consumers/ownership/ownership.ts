@@ -1,6 +1,7 @@
 // The owner's side of the ownership protocol, for handlers, pull consumers and SQL projections alike. It asks the writer
 // for a name, has a run while the writer says so, and is on standby otherwise.
 
+import { isLogReplaced } from '../../../base/error-data.js'
 import { hasCode, isBucketUnavailable, isUnreachable } from '../../../base/errors.js'
 import { invariant } from '../../../base/invariant.js'
 import { bindAsyncContext } from '../../../base/loop/context.js'
@@ -58,6 +59,8 @@ export interface Role<R extends Run> {
   /** Loads the saved state, and returns a function that starts the run. Nothing may be saved once `lost` is aborted. */
   prepare(lost: AbortSignal): Promise<() => R>
   standBy?(): Promise<void>
+  /** Called after the server was restored, before the name is asked for again. If it rejects, the ownership fails. */
+  checkRestored?(): Promise<void>
   /** Called just before `begun` resolves. If it throws, the ownership fails. */
   onBegin?(): void
   /** Called after each change of state. `left` is the run that has just been given up. */
@@ -67,10 +70,12 @@ export interface Role<R extends Run> {
 /** Whether an error ends only the current run. The consumer then resumes from its saved state, here or elsewhere. */
 export const isInterruption = (error: unknown): boolean =>
   isUnreachable(error) ||
+  isLogReplaced(error) ||
   isBucketUnavailable(error) ||
   hasCode(error, 'ERR_JOURNAL') ||
   hasCode(error, 'ERR_CONSUMER_RUNNING')
 
+type Ask = (request: OwnerRequest) => Promise<OwnerReply>
 type Failure = { readonly error: unknown } | undefined
 
 export class Ownership<R extends Run> {
@@ -87,14 +92,14 @@ export class Ownership<R extends Run> {
   /** Stopping this task ends the call `HOLD_CONSUMER`, which releases the name. */
   readonly #task: Task
   /** Aborted if that call fails, because the checkpoint may then belong to a log that no longer exists. */
-  readonly #lost = new AbortController()
+  #lost = new AbortController()
   readonly #transitions = new Mutex()
   /** Undefined once `begun` has resolved. */
   #begin: (() => void) | undefined
   #finish!: (done: Promise<void>) => void
 
   constructor(role: Role<R>) {
-    const { context, name, holder } = role
+    const { name } = role
     this.#role = role
     const warning = longWait(`The consumer '${name}' cannot run, and keeps trying.`)
     this.#task = new Task({ backoff: [20, 1000], warning })
@@ -105,13 +110,29 @@ export class Ownership<R extends Run> {
       this.#begin = resolve
       this.ended.then(resolve, reject)
     })
-    const ask = bindAsyncContext((request: OwnerRequest) => this.#answer(request))
+    this.#hold(bindAsyncContext((request: OwnerRequest) => this.#answer(request)))
+  }
+
+  #hold(ask: Ask): void {
+    const role = this.#role
+    const { context, name, holder } = role
     const call = { signal: this.signal, ask }
     const holding = role.hold?.(call) ?? context.writer.call(HOLD_CONSUMER, { name, holder }, call)
     holding.catch((error: unknown) => {
       this.#lost.abort(error)
-      this.fail(error)
+      if (isLogReplaced(error)) void this.#transition(() => this.#holdAgain(ask))
+      else this.fail(error)
     })
+  }
+
+  /** After a restore, drops the run without a save. The next one starts from what the restored server has. */
+  async #holdAgain(ask: Ask): Promise<void> {
+    if (this.isClosing) return
+    await this.#leave()
+    await this.#role.checkRestored?.()
+    if (this.isClosing) return
+    this.#lost = new AbortController()
+    this.#hold(ask)
   }
 
   get isRunning(): boolean {
@@ -211,15 +232,21 @@ export class Ownership<R extends Run> {
     const { run } = this
     if (this.#role.runsOnce) this.#close(undefined)
     if (this.isClosing) return run?.end()
-    if (this.#state !== 'standby') this.#enter('standby')
-    this.#task.succeeded()
-    this.#leaving = run?.end()
+    void this.#leave()
     try {
       await this.#role.standBy?.()
       if (!this.isClosing) this.#announce()
     } finally {
       await this.#leaving
     }
+  }
+
+  #leave(): Promise<void> | undefined {
+    const { run } = this
+    if (this.#state !== 'standby') this.#enter('standby')
+    this.#task.succeeded()
+    this.#leaving = run?.end()
+    return this.#leaving
   }
 
   #announce(): void {

@@ -109,6 +109,8 @@ export interface SettlementEntry extends Deferral {
   /** Set in a renewal if the handler has not started yet. */
   readonly isWaiting?: boolean
   readonly error?: string
+  /** See `KeyRecord`. */
+  readonly errorSummary?: string | undefined
 }
 
 export interface SettleRequest {

@@ -17,8 +17,8 @@ import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
-import { MISSING_FIELD_DEFERRAL, warnOfMissingField } from '../handler/failures.js'
 import { consumerName } from '../options.js'
+import { waitFor, warnOfWait } from '../store-waits.js'
 import { warnOfRules } from '../timer-expiry.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
@@ -169,19 +169,18 @@ async function deferIncomplete(
   events: Map<Grant, RecordedEvent>,
 ): Promise<boolean> {
   if (requiredFields === undefined) return false
-  const incomplete: Grant[] = []
+  const entries: SettlementEntry[] = []
   for (const [grant, event] of events) {
     try {
       requiredFields.admit(event)
-    } catch (error) {
-      warnOfMissingField(name, error as TetralogError<'ERR_MISSING_FIELD'>)
+    } catch (thrown) {
+      const [error, [position, , leaseId]] = [thrown as TetralogError, grant]
+      warnOfWait(name, error)
       events.delete(grant)
-      incomplete.push(grant)
+      entries.push({ position, leaseId, action: 'defer', ...waitFor(error) })
     }
   }
-  if (incomplete.length === 0) return false
-  const deferral = { action: 'defer', ...MISSING_FIELD_DEFERRAL } as const
-  const entries = releasesOf(incomplete).map((entry) => ({ ...entry, ...deferral }))
+  if (entries.length === 0) return false
   await writer.call(SETTLE, { name, entries })
   return true
 }
@@ -269,7 +268,7 @@ export async function settleEvents(
   settlement: unknown,
 ): Promise<SettleResult<number | string>> {
   const name = consumerName(rawName)
-  const entries = entriesOf(name, settlement)
+  const entries = entriesOf(name, settlement, context.session.keys !== undefined)
   context.session.refuseIfClosed()
   const send = (sent: readonly SettlementEntry[]) =>
     settleAfterWrites(context, { name, entries: sent })

@@ -214,6 +214,7 @@ export class Leases {
       const outcome = retries.failed(key, {
         cause: this.#causeOf(action, lease, hasSuccess),
         message,
+        summary: entry.errorSummary,
         error: message,
       })
       // The server's own consumers, such as KurrentDB's groups, have no such option.

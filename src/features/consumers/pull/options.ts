@@ -1,9 +1,11 @@
 // Validates the arguments of pull consumers. The writer validates them again with the `check…` functions, because its
 // calls may come from any client.
 
+import { isNativeError } from 'node:util/types'
 import { crc32 } from 'node:zlib'
 import { describe } from '../../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../../base/errors.js'
+import { impersonalSummary } from '../../../base/impersonal.js'
 import { parseJson, stringifyJson } from '../../../base/platform.js'
 import { isDateValue } from '../../../base/validate/clock.js'
 import { integer, oneOf, readFields } from '../../../base/validate/options.js'
@@ -14,7 +16,7 @@ import { checkFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import { startOf } from '../../../log/subscribe/options.js'
 import type { PullSettings } from '../../../types/index.js'
-import { shortened } from '../handler/failures.js'
+import { shortened, textOf } from '../handler/failures.js'
 import {
   attemptsOf,
   consumerName,
@@ -26,6 +28,7 @@ import {
 } from '../options.js'
 import { filtersIdOf } from '../ownership/handover.js'
 import type { PullRecord } from '../state/records.js'
+import { passingErrorIn, waitFor } from '../store-waits.js'
 import {
   ACTIONS,
   type PullDefinition,
@@ -187,21 +190,25 @@ function retryTimeOf(value: unknown): number {
 export function entriesOf(
   name: string,
   settlement: unknown,
+  isEncrypting: boolean,
 ): Map<number | string, SettlementEntry> {
   const given = readFields(settlement, 'settlement', [...SETTLEMENT_LISTS, 'error', 'retryAt'])
   const { retryAt } = given
-  const error = settlementError(given.error)
+  const thrown = isNativeError(given.error) ? given.error : undefined
+  const error = thrown ? textOf(thrown) : settlementError(given.error)
   if (retryAt !== undefined && given.release === undefined)
     throw invalidArgument(
       'settlement.retryAt',
       'applies to the events in release, which is missing',
     )
-  const reason = error !== undefined && { error: shortened(error) }
+  const summary = thrown && isEncrypting && { errorSummary: impersonalSummary(thrown) }
+  const reason = error !== undefined && { error: shortened(error), ...summary }
+  const passing = passingErrorIn(thrown)
   const deferral =
     retryAt !== undefined && ({ action: 'defer', retryAt: retryTimeOf(retryAt) } as const)
   const more = {
     done: { anyLease: true },
-    retry: reason,
+    retry: passing ? ({ action: 'defer', ...waitFor(passing) } as const) : reason,
     park: reason,
     release: deferral,
     renew: false as const,
@@ -235,10 +242,14 @@ export function entriesOf(
 
 export function checkSettle({ name, entries, worker, leaving }: SettleRequest): SettleRequest {
   refuseTooMany(entries.length)
-  for (const { position, action, retryAt = 0, retryAfterMs = 0 } of entries) {
+  for (const entry of entries) {
+    const { position, action, retryAt = 0, retryAfterMs = 0, longestMs = 0 } = entry
+    for (const text of [entry.waitsFor, entry.errorSummary])
+      if (text !== undefined && (typeof text !== 'string' || shortened(text) !== text))
+        throw invalidArgument('settlement.error', 'must be summarised in a short text')
     positionOf(position, 'settlement')
     oneOf(action, 'settlement', ACTIONS)
-    if (!Number.isFinite(retryAt + retryAfterMs))
+    if (!Number.isFinite(retryAt + retryAfterMs + longestMs))
       throw invalidArgument('settlement.retryAt', 'must be a time')
   }
   return { name: consumerName(name), entries, worker: checkWorker(worker), leaving }

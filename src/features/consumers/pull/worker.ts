@@ -2,7 +2,9 @@
 // the writer for leases, runs the handler for their events, and reports the results.
 
 import { inspect } from 'node:util'
+import { isLogReplaced } from '../../../base/error-data.js'
 import { closed, consumerClosed, hasCode } from '../../../base/errors.js'
+import { impersonalSummary } from '../../../base/impersonal.js'
 import { offAbort, onAbort, unlessAborted, withEither } from '../../../base/loop/abort.js'
 import { KeepAlive } from '../../../base/loop/alive.js'
 import { isTemporary, longWait, Task } from '../../../base/loop/task.js'
@@ -173,12 +175,19 @@ export class Worker implements Consumer {
         this.#task.succeeded()
       } catch (error) {
         if (signal.aborted) return
-        if (await this.#isDisplaced(error)) await this.#standBy()
+        if (isLogReplaced(error)) await this.#afterRestore()
+        else if (await this.#isDisplaced(error)) await this.#standBy()
         else if (isTemporary(error) || (this.#waitsForBucket && mayConfirmLater(error)))
           await this.#task.backOff(error)
         else throw error
       }
     }
+  }
+
+  /** The restored server may have an earlier definition of the consumer, or none, so the worker joins again. */
+  async #afterRestore(): Promise<void> {
+    this.#state = 'standby'
+    await this.#job.newestDelivery.refuseIfLost()
   }
 
   get #waitsForBucket(): boolean {
@@ -259,8 +268,9 @@ export class Worker implements Consumer {
       }
       if (this.#failures.skips(event, error))
         return this.#leases.report({ ...lease, action: 'done' })
+      const errorSummary = tracked && impersonalSummary(error)
       this.#leases.report(
-        { ...lease, action: ACTIONS[causeOf(error, event)], error: message },
+        { ...lease, action: ACTIONS[causeOf(error, event)], error: message, errorSummary },
         (result) => {
           const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
           this.#failures.report({ event, attempt, error }, outcome, tracked?.use)

@@ -46,6 +46,8 @@ export interface FailedAttempt {
   readonly cause: Cause
   /** The text to save in the key's record. It is encrypted if the store has encryption. */
   readonly message: string
+  /** Set if `message` is encrypted. See `KeyRecord`. */
+  readonly summary?: string | undefined
   readonly error: unknown
   /** Set if the failure is the expiry of a lease. */
   readonly isExpiry?: true
@@ -53,10 +55,14 @@ export interface FailedAttempt {
   readonly attempts?: number
 }
 
-/** When an event that was postponed with `RetryLater` is due: at a certain time, or after a delay. */
+/** When a postponed event is due: at a certain time, or after a delay. Writers of 0.3.0 ignore the other members. */
 export interface Deferral {
   readonly retryAt?: number
   readonly retryAfterMs?: number
+  /** Describes the store's own error, if that is the reason rather than `RetryLater`. */
+  readonly waitsFor?: string
+  /** Lets the delay of such a wait grow to this. It is in proportion to the wait so far. */
+  readonly longestMs?: number
 }
 
 /** What follows a failure. `pause` is a retry that also announces an outage. */
@@ -148,8 +154,28 @@ export class Retries {
     this.#nextProbeAt = 0
   }
 
-  /** Handles `RetryLater`: the event is delivered again at the time that the handler chose, and no attempt is used. */
-  defer(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
+  /** Postpones a running key's next event without using an attempt. */
+  defer(key: Key, deferral: Deferral): void {
+    if (deferral.waitsFor === undefined) this.#retryLater(key, deferral)
+    else this.#waitForStore(key, deferral.waitsFor, deferral)
+  }
+
+  /** Even a timer becomes a waiting key, because the key's record says why it waits. */
+  #waitForStore(key: Key, reason: string, { retryAfterMs = 0, longestMs = 0 }: Deferral): void {
+    const now = this.#preferNew(key)
+    const since = key.record?.wait?.since ?? now
+    const grown = jittered(Math.min(2 * (now - since), longestMs))
+    const dueAt = now + Math.ceil(Math.max(retryAfterMs, grown, 1))
+    this.#postpone(key, { dueAt, isDeferred: undefined, wait: { reason, since } })
+  }
+
+  #postpone(key: Key, when: Pick<KeyRecord, 'dueAt' | 'isDeferred' | 'wait'>): void {
+    const before = key.record ?? pendingAt(key.nextPosition)
+    const noFailure = { error: '', errorSummary: undefined, failedAt: undefined }
+    this.#state.schedule.postpone(key, { ...before, ...noFailure, ...when })
+  }
+
+  #retryLater(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
     const { schedule, timers, clockOffset, record } = this.#state
     const isTimer = record.due !== undefined && key.attempts === 0
     const now = this.#preferNew(key) + (isTimer ? clockOffset : 0)
@@ -159,13 +185,7 @@ export class Retries {
       timers.push([dueAt, key.nextPosition])
       schedule.done(key)
     } else {
-      schedule.postpone(key, {
-        ...(key.record ?? pendingAt(key.nextPosition)),
-        dueAt,
-        isDeferred: true,
-        error: '',
-        failedAt: undefined,
-      })
+      this.#postpone(key, { dueAt, isDeferred: true, wait: undefined })
     }
   }
 
@@ -173,7 +193,8 @@ export class Retries {
    * Records a failed attempt at a running key's next event. The key then waits for a retry or is parked, unless the
    * outcome is `stop`, in which case the caller must stop the consumer.
    */
-  failed(key: Key, { cause, message, error, isExpiry, attempts = 1 }: FailedAttempt): Outcome {
+  failed(key: Key, failure: FailedAttempt): Outcome {
+    const { cause, message, summary, error, isExpiry, attempts = 1 } = failure
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
     const { outage } = this
@@ -197,6 +218,7 @@ export class Retries {
       counted: before.counted + (counts ? attempts : 0),
       failedAt: now,
       error: message,
+      errorSummary: summary,
       isExpiry,
       errorEpoch: key.readEpoch ?? 0,
       successes,

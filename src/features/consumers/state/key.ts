@@ -14,6 +14,7 @@ import { withoutSystemEvents } from '../../../log/read/system-events.js'
 import type { Window } from '../../../log/read/window.js'
 import type { EventType, RecordedEvent } from '../../../types/index.js'
 import type { Order, Selection } from '../options.js'
+import type { StoreWait } from '../store-waits.js'
 
 /** An event as the schedule sees it. It is the whole event for a handler, and only its position for a pull consumer. */
 export interface Positioned {
@@ -44,6 +45,8 @@ export interface KeyRecord {
   readonly dueAt: number
   /** Set if the handler chose `dueAt`, with `RetryLater`. */
   readonly isDeferred?: true | undefined
+  /** Set while the key waits for an error of the store's own to pass. */
+  readonly wait?: StoreWait | undefined
   /** When the key was parked. A parked key is never due. */
   readonly parkedAt?: number | undefined
   /** The number of failed attempts at the key's next event. */
@@ -53,6 +56,8 @@ export interface KeyRecord {
   readonly failedAt?: number | undefined
   /** The message of the last failure, or ''. */
   readonly error: string
+  /** What can be said of that error without personal data. It is set if the store has encryption. */
+  readonly errorSummary?: string | undefined
   /** Set if the last failure was the expiry of a lease, so the event may have crashed its worker. */
   readonly isExpiry?: true | undefined
   /** The deletion epoch at which the failed event was read. If its entity has changed since, `error` is erased. */

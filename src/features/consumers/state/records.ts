@@ -13,6 +13,7 @@ import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../../types/
 import type { RunMarker } from '../handler/crashes.js'
 import type { Selection } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
+import type { StoreWait } from '../store-waits.js'
 import { type KeyRecord, pendingAt } from './key.js'
 
 export interface ConsumerRecord extends Selection, RunState {
@@ -46,6 +47,7 @@ export interface ConsumerRecord extends Selection, RunState {
 export interface NewestFailure {
   readonly key: string
   readonly error: string
+  readonly errorSummary?: string | undefined
   readonly failedAt: number
 }
 
@@ -57,6 +59,8 @@ export interface WaitingSummary {
   /** The lowest position among those keys. */
   readonly first: number | undefined
   readonly newest: NewestFailure | undefined
+  /** The longest wait for the store among the keys in memory, which are those that are due first. */
+  readonly wait?: StoreWait | undefined
   /** How many events the consumer has handled successfully. */
   readonly successes: number
   /**

@@ -422,11 +422,13 @@ export class WaitingKeys {
       of === 'stored' ? this.stored : keys.map((key) => [key.name, key.record] as const)
     let { unfinished, parked } = this.#evicted
     let [first, newest] = [retries.minPosition, this.#newestEvicted]
+    let wait: WaitingSummary['wait']
     const cached: string[] = []
     for (const [name, record] of records) {
       if (record === undefined) continue
       cached.push(name)
       newest = newer(newest, name, record)
+      if (record.wait && record.wait.since < (wait?.since ?? Infinity)) wait = record.wait
       if (record.parkedAt !== undefined) parked++
       else [unfinished, first] = [unfinished + 1, Math.min(first, record.position)]
     }
@@ -437,6 +439,7 @@ export class WaitingKeys {
       parked,
       first: first === Infinity ? undefined : first,
       newest,
+      wait,
       successes: this.successes,
       index:
         this.hasEvicted && this.#isIndexed
@@ -452,5 +455,6 @@ function newer(
   record: KeyRecord | undefined,
 ): NewestFailure | undefined {
   if (record?.failedAt === undefined || record.failedAt < (newest?.failedAt ?? 0)) return newest
-  return { key, error: record.error, failedAt: record.failedAt }
+  const { error, errorSummary, failedAt } = record
+  return { key, error, errorSummary, failedAt }
 }

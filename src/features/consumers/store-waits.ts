@@ -1,0 +1,74 @@
+// Decides which errors are the store's own and will pass. An event that meets one waits, and uses up no attempt.
+
+import { causesOf } from '../../base/causes.js'
+import { isLogReplaced } from '../../base/error-data.js'
+import { TetralogError } from '../../base/errors.js'
+import { isPermanent } from '../../base/handler-errors.js'
+import { impersonalSummary } from '../../base/impersonal.js'
+import { isFirstWarning, warn } from '../../base/warnings.js'
+import type { Deferral } from './run/retries.js'
+
+const FIRST_PAUSE_MS = 1000
+/** Each delivery may repeat a handler's side effects, so the pauses grow during an outage. */
+const LONGEST_PAUSE_MS = 60_000
+
+function willPass(error: TetralogError): boolean {
+  switch (error.code) {
+    case 'ERR_CALL_EXPIRED':
+    case 'ERR_DISK_FULL':
+    case 'ERR_JOURNAL':
+    case 'ERR_LOCKED':
+    case 'ERR_MISSING_FIELD':
+    case 'ERR_OVERLOADED':
+    case 'ERR_POISONED':
+    case 'ERR_UNREACHABLE':
+      return true
+    case 'ERR_BUCKET':
+      // Asking a store without a bucket for that durability is the program's mistake.
+      return error.reason !== 'unconfigured' || error.written === true
+    case 'ERR_KEY':
+      return error.reason === 'vault'
+    case 'ERR_IO':
+      // The other errors may concern a path that the handler has passed.
+      return error.errno === 'EMFILE' || error.errno === 'ENFILE'
+    default:
+      return isLogReplaced(error)
+  }
+}
+
+/** Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery. */
+export function passingErrorIn(thrown: unknown): TetralogError | undefined {
+  if (isPermanent(thrown)) return undefined
+  return causesOf(thrown).find(
+    (one): one is TetralogError => one instanceof TetralogError && willPass(one),
+  )
+}
+
+/** An event that lacks a field waits for another process, which should get it soon, so its pauses do not grow. */
+export const waitFor = (error: TetralogError): Deferral => ({
+  retryAfterMs: FIRST_PAUSE_MS,
+  waitsFor: impersonalSummary(error),
+  ...(error.code !== 'ERR_MISSING_FIELD' && { longestMs: LONGEST_PAUSE_MS }),
+})
+
+export function warnOfWait(consumer: string, error: TetralogError): void {
+  const lacksField = error.code === 'ERR_MISSING_FIELD'
+  if (
+    !isFirstWarning('waits for the store', `${consumer}\0${lacksField ? error.fact : error.code}`)
+  )
+    return
+  warn(
+    lacksField ? 'TETRALOG_MISSING_FIELD' : 'TETRALOG_WAITING',
+    `The consumer '${consumer}' is waiting. ${impersonalSummary(error)}`,
+  )
+}
+
+/** The `problem` of a consumer whose events wait. */
+export const waitProblem = (consumer: string, { reason, since }: StoreWait): string =>
+  `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this error has passed: ${reason}`
+
+/** Why an event waits, without personal data, and since when. It is saved, so these names must not change. */
+export interface StoreWait {
+  readonly reason: string
+  readonly since: number
+}
