@@ -213,3 +213,20 @@ test('the warning for a returned query says how to run it', async () => {
     'there is only signal',
   )
 })
+
+test.each<[string, (queries: unknown[]) => unknown]>([
+  ['a list', (queries) => queries],
+  ['a nested list', (queries) => [undefined, [queries]]],
+  ['a promise of a list', async (queries) => queries],
+])('lazy queries are run if apply returns them in %s', async (_, returned) => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  await store.append([0, 1].map(() => ({ entity: 'e', fact: 'f' })))
+  const lazy = (run: () => void) => ({
+    // biome-ignore lint/suspicious/noThenProperty: this is how such a driver starts a query
+    then: (done: (value: unknown) => void) => done(run()),
+  })
+  const apply = (sql: typeof database) =>
+    returned(['a', 'b'].map((entity) => lazy(() => sql.exec(countSql(entity)))))
+  await (await counting(store, database, { apply })).upTo()
+  expect(countsIn(database)).toEqual({ a: 2, b: 2 })
+})

@@ -138,7 +138,9 @@ describe('the message of a failure with an encrypted event', () => {
 
       const withoutKeys = await openStore(path)
       expect(await errorsOf(withoutKeys)).toEqual(
-        Array(3).fill('The message is encrypted, because it may quote personal data.'),
+        Array(3).fill(
+          expect.stringMatching(/^(\w*Error\. )?The message is encrypted, [^@]* keys\.$/),
+        ),
       )
       await withoutKeys.close()
       const again = await open()

@@ -182,6 +182,9 @@ describe("with onMissingField: 'fail'", () => {
     )
     expect(await warning).toMatch(/consumer 'orders' is waiting.*position 1 lacks payload\.seats/)
     expect(await store.head()).toBe(3)
+    expect(await store.problems()).toMatchObject([
+      { code: 'CONSUMER_FAILING', message: expect.stringContaining('lacks payload.seats') },
+    ])
   })
 
   test('receive() leaves the event to another receiver', { tags: 'slow' }, async () => {

@@ -29,7 +29,7 @@ const RUNNERS: Record<string, (store: Store, attempt: () => Promise<void>) => Pr
   async 'pull consumer'(store, attempt) {
     await store.consumers.create('c', JOB)
     const park = (await store.consumers.receive('c', { waitMs: 20_000 })).map(({ lease }) => lease)
-    await attempt().catch(({ message }) => store.consumers.settle('c', { park, error: message }))
+    await attempt().catch((error: Error) => store.consumers.settle('c', { park, error }))
   },
   async 'SQL projection'(store, attempt) {
     const before = ({ entity }: typeof JOB) => entity === JOB.entity && attempt()
@@ -91,6 +91,24 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
     expect(await errorOf(store)).toMatch(/was erased/)
     await store.close()
     expect(filesWith(path, ADA)).toEqual([])
+  })
+
+  test('shows what cannot be personal, also without the keys', async () => {
+    allowWarnings('TETRALOG_SUBJECT')
+    const { store, path } = await encryptingStore()
+    await store.append(secretOf('ada', ADA, 'job'))
+    const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
+      run(store, async () => {
+        throw Object.assign(new PermanentError(ADA), { name: ADA, code: ADA, status: 503 })
+      }),
+    )
+    expect(await errorOf(store)).toContain(ADA)
+    const problems = (await store.problems()).map(({ message }) => message)
+    await store.close()
+    const shown = [...warnings, ...problems, await errorOf(await openStore(path))]
+    expect(shown).toHaveLength(kind === 'pull consumer' ? 2 : 3)
+    for (const text of shown) expect(text).toMatch(/PermanentError \(HTTP status 503\).*keys/s)
+    expect([shown.join().includes(ADA), filesWith(path, ADA)]).toEqual([false, []])
   })
 
   test('is dropped if that person is erased during the attempt', async () => {
@@ -239,7 +257,7 @@ test.each([
       await using _ = await counting(store, database, { match: JOB, before: fail })
       await eventually(async () => expect(await errorOf(store)).toContain(ADA))
     })
-    expect(warnings).toEqual([expect.stringContaining(decrypts ? 'left out' : ADA)])
+    expect(warnings).toEqual([expect.stringContaining(decrypts ? 'is withheld' : ADA)])
   },
 )
 
@@ -292,7 +310,7 @@ test('an error that onRetry throws is neither saved nor in the warning', async (
     Promise.all([expect(projection.stopped).rejects.toThrow(ADA), store.append(JOB)]),
   )
   expect([...warnings, await errorOf(store)]).toEqual(
-    Array(2).fill(expect.stringMatching(/left out/)),
+    Array(2).fill(expect.stringMatching(/is withheld/)),
   )
 })
 

@@ -4,7 +4,6 @@ import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { Delivery, RecordedEvent } from '../../types/index.js'
-import type { NewestDelivery } from './newest-delivery.js'
 import type { CheckedConsumerOptions } from './options.js'
 import type { Owner, PullRecord } from './state/records.js'
 
@@ -26,6 +25,7 @@ export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 /** The validated arguments of `consume()`. */
 export interface HandlerJob extends Job {
   readonly handler: Handler
-  readonly newestDelivery: NewestDelivery
+  /** See `newest-delivery.ts`. */
+  readonly newestDelivery: { refuseIfLost(): Promise<void> }
   readonly options: CheckedConsumerOptions
 }

@@ -7,6 +7,7 @@ import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { Deferral } from './run/retries.js'
+import type { StoreWait } from './state/key.js'
 
 const FIRST_PAUSE_MS = 1000
 /** Each delivery may repeat a handler's side effects, so the pauses grow during an outage. */
@@ -66,9 +67,3 @@ export function warnOfWait(consumer: string, error: TetralogError): void {
 /** The `problem` of a consumer whose events wait. */
 export const waitProblem = (consumer: string, { reason, since }: StoreWait): string =>
   `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this error has passed: ${reason}`
-
-/** Why an event waits, without personal data, and since when. It is saved, so these names must not change. */
-export interface StoreWait {
-  readonly reason: string
-  readonly since: number
-}

@@ -14,7 +14,6 @@ import { withoutSystemEvents } from '../../../log/read/system-events.js'
 import type { Window } from '../../../log/read/window.js'
 import type { EventType, RecordedEvent } from '../../../types/index.js'
 import type { Order, Selection } from '../options.js'
-import type { StoreWait } from '../store-waits.js'
 
 /** An event as the schedule sees it. It is the whole event for a handler, and only its position for a pull consumer. */
 export interface Positioned {
@@ -35,6 +34,12 @@ export interface HeldEvent {
 export interface Backfill {
   readonly positions: readonly number[]
   readonly before: number
+}
+
+/** Why an event waits, without personal data, and since when. It is saved, so these names must not change. */
+export interface StoreWait {
+  readonly reason: string
+  readonly since: number
 }
 
 /** What the state log holds for a waiting key. Earlier releases read the same JSON, so these names must not change. */

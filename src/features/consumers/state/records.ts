@@ -13,8 +13,7 @@ import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../../types/
 import type { RunMarker } from '../handler/crashes.js'
 import type { Selection } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
-import type { StoreWait } from '../store-waits.js'
-import { type KeyRecord, pendingAt } from './key.js'
+import { type KeyRecord, pendingAt, type StoreWait } from './key.js'
 
 export interface ConsumerRecord extends Selection, RunState {
   /** The checkpoint. Every event up to here is done, belongs to a waiting key, or is scheduled as a timer. */
