@@ -20,6 +20,18 @@ const SUBMISSIONS = 'log/append/submissions.ts'
 /** @type {readonly Race[]} */
 export const races = [
   {
+    name: 'new-order-drops-later-events-of-a-key',
+    workload: 'consumers',
+    mode: 'embedded',
+    edits: [
+      [
+        'features/consumers/run/regrouping.ts',
+        'first ??= position',
+        'if ((first ??= position) !== position) continue',
+      ],
+    ],
+  },
+  {
     name: 'outage-of-the-store-uses-up-attempts',
     workload: 'consumers',
     mode: 'embedded',
