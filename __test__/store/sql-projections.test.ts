@@ -376,7 +376,7 @@ test('a failure at an encrypted event leaves no plaintext in warnings or files',
     )
     await projection.close()
   })
-  expect(warnings).toEqual([expect.stringMatching(/position 0: The reason is left out/)])
+  expect(warnings).toEqual([expect.stringMatching(/position 0: \w+Error\. .* is withheld/)])
   expect(filesWith(path, 'top-secret')).toEqual([])
 })
 
