@@ -115,11 +115,11 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     const open = (view: string) => page.goto(new URL(`#/${view}`, page.url()).href)
     await open('event?position=0')
     await sees(page, /^Part of the payload is encrypted\. .* stored in plain text\.$/)
-    await sees(page, 'can read it with store.consumers.parked()')
+    await sees(page, 'consumers.parked() in a program that has the keys')
     await open('event?position=1')
     await sees(page, /^The payload is encrypted\.$/)
     await open('consumers')
-    await sees(page, 'can read it with store.consumers.parked()')
+    await sees(page, 'consumers.parked() in a program that has the keys')
   })
 
   test('the blind index does not crowd out the most frequent tags', async () => {
