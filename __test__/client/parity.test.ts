@@ -545,7 +545,9 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     )
     const settle = (settlement: object) => expect(api.consumers.settle(name, settlement)).rejects
     await settle({ done: leases }).toThrow(/^settlement\.done\[0\] .* pass its lease/)
-    await settle({ error: new Error('a') }).toThrow(/^settlement\.error .* pass its message/)
+    // Only a Store takes the error itself.
+    const error = kind === 'Store' ? { message: 'a' } : new Error('a')
+    await settle({ error }).toThrow(/^settlement\.error .* pass its message/)
     await settle({ done: [Number.NaN] }).toThrow(/^settlement\.done\[0\]/)
     await expect(api.consumers.receive('unknown')).rejects.toThrow('consumers.create()')
     const [done, failed] = leases.map(({ lease }) => lease) as [string, string]

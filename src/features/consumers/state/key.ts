@@ -36,6 +36,12 @@ export interface Backfill {
   readonly before: number
 }
 
+/** Why an event waits, without personal data, and since when. It is saved, so these names must not change. */
+export interface StoreWait {
+  readonly reason: string
+  readonly since: number
+}
+
 /** What the state log holds for a waiting key. Earlier releases read the same JSON, so these names must not change. */
 export interface KeyRecord {
   /** The position of the key's first unfinished event, or a lower bound for it. */
@@ -44,6 +50,8 @@ export interface KeyRecord {
   readonly dueAt: number
   /** Set if the handler chose `dueAt`, with `RetryLater`. */
   readonly isDeferred?: true | undefined
+  /** Set while the key waits for an error of the store's own to pass. */
+  readonly wait?: StoreWait | undefined
   /** When the key was parked. A parked key is never due. */
   readonly parkedAt?: number | undefined
   /** The number of failed attempts at the key's next event. */
@@ -53,6 +61,8 @@ export interface KeyRecord {
   readonly failedAt?: number | undefined
   /** The message of the last failure, or ''. */
   readonly error: string
+  /** What can be said of that error without personal data. It is set if the store has encryption. */
+  readonly errorSummary?: string | undefined
   /** Set if the last failure was the expiry of a lease, so the event may have crashed its worker. */
   readonly isExpiry?: true | undefined
   /** The deletion epoch at which the failed event was read. If its entity has changed since, `error` is erased. */
