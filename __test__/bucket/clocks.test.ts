@@ -1,10 +1,14 @@
 // Leases and restore points under wrong clocks.
 // @module-tag slow
 
+import { readFileSync, utimesSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import threads, { type WorkerOptions } from 'node:worker_threads'
 import { expect, test, vi } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
+import type { Bucket } from '../../src/bucket/backends/bucket.js'
+import { HistoryClock, historyTime } from '../../src/bucket/clock.js'
 import { EVENT } from '../cluster/nodes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
@@ -86,4 +90,32 @@ test("the server's clock dates the restore points, and shows that a lease has ex
   expect(
     await warningsOf('TETRALOG_BUCKET', () => openStore(temporaryFolder(), { bucket })),
   ).toEqual([])
+})
+
+test("a folder's own clock shows that a lease has expired", async () => {
+  const bucket = new FolderBucket()
+  const lost = await bucket.open()
+  await lost.append(EVENT, { durability: 'bucket' })
+  const copy = new FolderBucket(
+    Object.fromEntries(bucket.keys().map((key) => [key, readFileSync(join(bucket.path, key))])),
+  )
+  const renewedAt = new Date(Date.now() - 100_000)
+  utimesSync(join(copy.path, copy.keys('leases/').at(-1) as string), renewedAt, renewedAt)
+  const opening = async () => expect(await (await copy.open()).head()).toBe(0)
+  expect(await warningsOf('TETRALOG_BUCKET', opening)).toEqual([])
+})
+
+test.each([
+  ['a suspension', DAY_MS / 3, DAY_MS / 3, DAY_MS / 3],
+  ['a wall clock that jumps ahead', 400 * DAY_MS, 400 * DAY_MS, DAY_MS],
+  ['a wall clock that jumps back', -DAY_MS, 0, 0],
+])('after %s, a restore point gets the later time', (_, jumpMs, laterMs, olderMs) => {
+  const server = { clockOffset: Date.now() - performance.now(), wallClockOffset: 0 }
+  const clock = new HistoryClock({ server } as Bucket, undefined, 7 * DAY_MS, () => {})
+  const before = clock.next()
+  // This moves the estimate as a jump of the wall clock would.
+  server.wallClockOffset = jumpMs
+  const after = clock.next()
+  expect((after.at - before.at) / DAY_MS).toBeCloseTo(laterMs / DAY_MS)
+  expect((historyTime(after) - historyTime(before)) / DAY_MS).toBeCloseTo(olderMs / DAY_MS)
 })

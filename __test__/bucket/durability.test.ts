@@ -58,6 +58,28 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     expect(await uploadedTo(bucket)).toBe(61)
   })
 
+  test('an undeletion and a changed retention rule wait for the bucket', {
+    tags: 'slow',
+  }, async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const { bucket, store } = await open(BUCKET)
+    const rule = { name: 'recent', match: { entity: 'other' }, maxCount: 5 }
+    const rulesInBucket = async () => (await bucket.restored()).retention.list().toArray()
+    await store.append(EVENT)
+    await store.undelete((await store.delete(EVENT.entity)).id as string)
+    expect(await (await bucket.restored()).all().count()).toBe(1)
+    await store.retention.set(rule)
+    expect(await rulesInBucket()).toMatchObject([{ maxCount: 5 }])
+    const bringBack = bucket.takeAway()
+    await store.retention.set(rule)
+    await expect(store.retention.set({ ...rule, maxCount: 9 })).rejects.toMatchObject(
+      STORED_LOCALLY,
+    )
+    bringBack()
+    await store.retention.delete(rule.name)
+    expect(await rulesInBucket()).toEqual([])
+  })
+
   test('without the bucket, calls and their repeats fail, and others go on', {
     tags: 'slow',
   }, async () => {
@@ -243,6 +265,26 @@ test("a client that encrypts waits for its vault's bucket too, and needs one", {
     encrypt: { subject: 'ada' },
     payload: 'secret',
   })
+  expect(await uploadedTo(ofVault)).toBe(await vault.head())
+})
+
+test("a client stores no event before its key is in the bucket of the vault's server", {
+  tags: 'slow',
+}, async () => {
+  allowWarnings('TETRALOG_BUCKET')
+  const ofVault = new FolderBucket()
+  const [store, vault] = [await new FolderBucket().open(BUCKET), await ofVault.open()]
+  const { url, token } = await served({ store })
+  const encryption = { keys: generateKey(), vault: await clientOf(vault) }
+  const client = await connected(url, { token, encryption })
+  const append = () => client.append({ ...EVENT, encrypt: { subject: 'ada' }, payload: 'secret' })
+  await vault.upload()
+  const [head, bringBack] = [await store.head(), ofVault.takeAway()]
+  for (const _ of [1, 2])
+    await expect(append()).rejects.toMatchObject({ code: 'ERR_BUCKET', written: false })
+  expect(await store.head()).toBe(head)
+  bringBack()
+  await append()
   expect(await uploadedTo(ofVault)).toBe(await vault.head())
 })
 

@@ -141,3 +141,12 @@ test.each([
   const error = refusedArgument(() => check(url, credentials), `bucket.credentials${member}`)
   expect(inspect(error)).not.toContain('hidden')
 })
+
+test.each(['file:/', 's3://acme/shop?endpoint=http://127.0.0.1/'])(
+  'a very long URL that begins with %s is refused',
+  (start) => {
+    expect(() => checkLocation(start + 'a'.repeat(9000), undefined, 'bucket')).toThrow(
+      'more than 8192 bytes',
+    )
+  },
+)

@@ -1,6 +1,14 @@
 // Wrong directories, wrong URLs and lost objects must not cost the last copy of anything.
 // @module-tag slow
-import { existsSync, linkSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  linkSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
@@ -256,6 +264,26 @@ test('a prefix accepts its store after a repair has given up the newest event, a
   expect(lost.positions?.to).toBe(3501)
   await (await open()).upload()
   expect(await lengthOf(await bucket.restored())).toBe(3500 - lost.events)
+})
+
+test('a prefix accepts its repaired store after a compaction has merged the salvaged segment', async () => {
+  const bucket = new FolderBucket()
+  const { folder, open } = await coldStore(bucket)
+  let lost = 0
+  for (const pattern of [/02\.seg\.zst$/, /03\.seg\.zst$/]) {
+    await (await open()).close()
+    lose(bucket, pattern)
+    lost += (await Store.repair(folder, { bucket: bucket.quiet })).lost.events
+  }
+  const segments = () => readdirSync(join(folder, 'segments')).filter((name) => /\.seg/.test(name))
+  const [before, bringBack] = [segments(), bucket.takeAway()]
+  const cutOff = await open()
+  await cutOff.compact().catch(() => {})
+  await cutOff.close()
+  expect(segments().length).toBeLessThan(before.length)
+  bringBack()
+  await (await open()).upload()
+  expect(await lengthOf(await bucket.restored())).toBe(3500 - lost)
 })
 
 test('commands keep to the segment size, and neither they nor info read cold segments needlessly', async () => {

@@ -51,7 +51,7 @@ test('a server that reorders writes within a second passes the probe, and keeps 
   const bucket = await bucketAt(url, credentials)
   const holder = { directory: 'own', boot: '', lock: '', host: 'here' }
   const lease = await Lease.take(bucket, holder, undefined, undefined)
-  lease.heritage.permit = 'a permit'
+  lease.inherited.permit = 'a permit'
   await lease.release()
   expect(await greatestLease(bucket)).toMatchObject({ released: true, permit: 'a permit' })
 })

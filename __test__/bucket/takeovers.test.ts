@@ -32,12 +32,15 @@ function clientOf(
   objects: Map<string, Buffer>,
   deliver: <T>(request: () => T) => Promise<T> = async (request) => request(),
 ): Bucket {
+  const list = (prefix: string) =>
+    deliver(() => [...objects.keys()].filter((key) => key.startsWith(prefix)).sort())
   return {
     label: 'memory',
     put: (key, body) => deliver(() => void objects.set(key, Buffer.from(body))),
     get: (key) => deliver(() => objects.get(key)),
-    list: (prefix) =>
-      deliver(() => [...objects.keys()].filter((key) => key.startsWith(prefix)).sort()),
+    list,
+    scan: async (prefix, visit) => void (await visit(await list(prefix))),
+    ageOf: async () => undefined,
     delete: (key) => deliver(() => void objects.delete(key)),
     close() {},
   }
@@ -88,6 +91,7 @@ function uploaderOf(
     {
       report() {},
       onWait() {},
+      onOtherWriter() {},
       warn,
       beforeSending: async () => {},
       beforePinning: async () => () => {},

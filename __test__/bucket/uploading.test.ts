@@ -263,12 +263,14 @@ describe('a prefix has one writer', () => {
 
   test('a copy that lacks values of the bucket is refused', { tags: 'slow' }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-    for (const where of [folder, temporaryFolder()]) {
-      const store = await bucket.open({}, where)
-      await store.meta.set('value', where)
-      await store.close()
+    const set = async (value: number): Promise<void> => {
+      await using store = await bucket.open({}, folder)
+      await store.meta.set('value', value)
     }
-    await failsAs('diverged', () => bucket.open({}, folder))
+    await set(1)
+    const copy = copyOf(folder)
+    await set(2)
+    await failsAs('diverged', () => bucket.open({}, copy))
   })
 
   test('new uploads are the ones that count after the leases were deleted', {

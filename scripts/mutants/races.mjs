@@ -20,6 +20,12 @@ const SUBMISSIONS = 'log/append/submissions.ts'
 /** @type {readonly Race[]} */
 export const races = [
   {
+    name: 'old-machine-is-refused-after-a-rollback',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [['open/bucket/update.ts', '(await update(directory, options))', 'false']],
+  },
+  {
     name: 'node-commits-a-lone-append-itself',
     workload: 'commands',
     mode: 'nodes',

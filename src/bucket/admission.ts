@@ -1,16 +1,30 @@
 // Decides whether a directory may become the writer of a prefix. A writer's garbage collection deletes whatever its own
 // history does not name, so admitting the wrong directory destroys data. See docs/internals/bucket.md.
+//
+// The rule is that a change of writer must lose nothing. Three things could be lost:
+//
+// 1. What the prefix holds. The directory must have all of it, which cannot be shown if the history is unreadable, and
+//    must not take cold segments away from the directory that reads them.
+// 2. What the directory holds. The prefix must have its cold segments, and must not be an unmounted disk.
+// 3. What an operator has decided. A rollback must not be undone, and only a service may choose a store's prefix.
+//
+// A directory that fails the first test has nothing to lose if it is exactly as it was when another one continued its
+// history. It is then outdated rather than diverged, and open/bucket/update.ts replaces its files.
+import { basename } from 'node:path'
 import { bucketError } from '../base/errors.js'
 import { dateNow } from '../base/platform.js'
 import type { BucketReason } from '../types/index.js'
 import { timeAt } from './clock.js'
 import { unlistedColdSegment } from './files.js'
-import { isOfStateLog, type Point, type Span, type StoredFile } from './format.js'
+import { digestOf, isOfStateLog, type Point, type Span, type StoredFile } from './format.js'
 import { endsBefore, type Head, type History } from './history.js'
 import { leaseOf } from './keys.js'
 import type { BucketLease, Holder } from './lease.js'
 import type { Moment } from './source.js'
 import { unlessMissing } from './work.js'
+
+/** How many of a store's former directories can be brought up to date. */
+const MAX_HANDOVERS = 32
 
 /** The part of the history from which a directory was restored, and the lease that it took for the restore. */
 export interface Origin extends Span {
@@ -20,7 +34,7 @@ export interface Origin extends Span {
 /** What is known of a directory that wants a prefix. */
 export interface Claim {
   readonly holder: Holder
-  /** The URL of the last prefix that has accepted it or its original. */
+  /** The URL of the last prefix that has accepted the directory, or the directory of which it is a copy. */
   readonly recorded: string | undefined
   readonly origin: Origin | undefined
   /** Whether `Store.restore()` has made it. */
@@ -29,6 +43,8 @@ export interface Claim {
   readonly isCommand: boolean
   /** A node's state log is not compared, since each node has its own and the journal has the values. */
   readonly isNode: boolean
+  /** The numbers of the segments in which repairs have given up events since its last upload, if they are known. */
+  readonly salvaged?: readonly number[] | undefined
   /** Whether it has held the lease since it was opened. */
   readonly hasHeld?: boolean
 }
@@ -132,6 +148,30 @@ export class Admission {
     return this.#claim.recorded === this.#label || this.#claim.hasHeld === true
   }
 
+  get #isPermitted(): boolean {
+    return this.#lease?.permit === this.permit
+  }
+
+  /** Returns the handovers for the manifests of an admitted directory. After a takeover, earlier points are no ancestors. */
+  get handovers(): readonly string[] {
+    if (this.head === undefined || this.#isPermitted) return []
+    const { handovers = [], directory } = this.head.manifest
+    if (directory === this.#claim.holder.directory) return handovers
+    return [...handovers, digestOf(this.head.point)].slice(-MAX_HANDOVERS)
+  }
+
+  /** Whether the directory is the store's former writer, and holds exactly an ancestor of the newest point. */
+  isOutdated({ point: own }: Moment): boolean {
+    const { head } = this
+    if (this.#claim.isCommand || this.#claim.isNode || !this.#isRecorded) return false
+    if (head === undefined || head.point !== this.point || this.#isDamaged || this.#isPermitted)
+      return false
+    // If a repair has given up events since, this directory may have their only copy.
+    if (head.point.lost !== own.lost) return false
+    const digest = digestOf(own)
+    return digest !== digestOf(head.point) && head.manifest.handovers?.includes(digest) === true
+  }
+
   /** Returns what the operator of an admitted directory should know. */
   warning(): string | undefined {
     const { head, point } = this
@@ -149,7 +189,7 @@ export class Admission {
 
   async refuse(moment: Moment): Promise<void> {
     const [objection] = await this.objections(moment)
-    if (objection === undefined || this.#lease?.permit === this.permit) return
+    if (objection === undefined || this.#isPermitted) return
     const { reason, problem, advice } = objection
     throw bucketError(
       reason,
@@ -164,20 +204,26 @@ export class Admission {
       const message = `${this.#label} has the backup of another store, with the id ${point.store}. Use an empty prefix for this store, or open an empty directory to restore that one.`
       throw bucketError('diverged', message)
     }
+    if (this.isOutdated(moment))
+      return [
+        diverged(
+          `Another directory has continued this store in ${this.#label}.`,
+          'Opening the store again brings this directory up to date, unless something is written to it first.',
+        ),
+      ]
     const isEmpty = !this.#hasManifest && !(await this.#history.hasData())
-    const lack = point && (await this.#ofLack(point, moment))
+    const lack = point && (await this.#lacksBackedUpData(point, moment))
     await this.#refuseLostColdSegments(moment, lack)
-    const unreadable = isEmpty ? this.#ofVanished() : this.#ofUnreadable()
     return [
-      this.#ofCommand(isEmpty),
-      lack ?? this.#ofRollback(moment),
-      unreadable,
-      this.#ofCold(moment),
+      this.#commandChangesPrefix(isEmpty),
+      lack ?? this.#undoesRollback(moment),
+      isEmpty ? this.#mayBeUnmounted() : this.#overwritesUnreadableHistory(),
+      this.#takesColdSegments(moment),
     ].filter((one) => one !== undefined)
   }
 
   /** A command is often run on a copy, or with a variable that was set for the service. */
-  #ofCommand(isEmpty: boolean): Objection | undefined {
+  #commandChangesPrefix(isEmpty: boolean): Objection | undefined {
     const { isCommand, holder, recorded = this.#label } = this.#claim
     if (!isCommand) return undefined
     if (recorded !== this.#label) {
@@ -197,7 +243,7 @@ export class Admission {
     )
   }
 
-  async #ofLack(point: Point, moment: Moment): Promise<Objection | undefined> {
+  async #lacksBackedUpData(point: Point, moment: Moment): Promise<Objection | undefined> {
     let lack: Awaited<ReturnType<Moment['lacks']>> | 'values' = await moment.lacks(point)
     if (lack === 'lost' && (await this.#hasLostTheSame(moment))) lack = undefined
     // State logs are dated by this machine's clock.
@@ -218,7 +264,7 @@ export class Admission {
   }
 
   /** Until the next append, the directory that was rolled back looks like one that is ahead of its backup. */
-  #ofRollback(moment: Moment): Objection | undefined {
+  #undoesRollback(moment: Moment): Objection | undefined {
     const cutTo = this.#lease?.cutTo
     if (cutTo === undefined || cutTo !== this.point?.log.events) return undefined
     if (moment.point.log.events <= cutTo || this.#wasWriter || this.#claim.isNode) return undefined
@@ -228,10 +274,13 @@ export class Admission {
     )
   }
 
-  /** Whether the bucket has no intact copy of any segment that the directory has replaced. */
+  /** Whether the bucket has no intact copy of any segment in which the directory has given up events. */
   async #hasLostTheSame(moment: Moment): Promise<boolean> {
+    const { salvaged } = this.#claim
+    // A compaction also replaces segments, for example by merging a salvaged one with its intact neighbour.
     const replaced = unknownTo(moment, this.head?.manifest.files ?? []).filter(
-      ({ name }) => !isOfStateLog(name),
+      ({ name }) =>
+        !isOfStateLog(name) && (salvaged?.includes(Number.parseInt(basename(name), 10)) ?? true),
     )
     for (const object of replaced.flatMap(({ objects }) => objects))
       if (await this.#history.object(object).catch(unlessMissing)) return false
@@ -239,7 +288,7 @@ export class Admission {
   }
 
   /** Without its disk, a mount point is an empty folder. A backup made there would be hidden by the next mount. */
-  #ofVanished(): Objection | undefined {
+  #mayBeUnmounted(): Objection | undefined {
     const isFolder = this.#history.bucket.server === undefined
     if (!isFolder || this.#lease !== undefined || !this.#isRecorded || this.#claim.hasHeld)
       return undefined
@@ -248,7 +297,7 @@ export class Admission {
   }
 
   /** Objects without a readable history may be anyone's, and may be the only copy of cold segments. */
-  #ofUnreadable(): Objection | undefined {
+  #overwritesUnreadableHistory(): Objection | undefined {
     const isKnown = this.#isRecorded && this.#lease?.end !== undefined
     if ((this.head && !this.#isDamaged) || this.#wasWriter || isKnown) return undefined
     if (this.#claim.hasHeld && this.#lease === undefined) return undefined
@@ -258,16 +307,17 @@ export class Admission {
     )
   }
 
-  #ofCold(moment: Moment): Objection | undefined {
+  /** Cold segments belong to the directory that has offloaded them, and to those that were restored to succeed it. */
+  #takesColdSegments(moment: Moment): Objection | undefined {
     const { isNode, isRestored, holder } = this.#claim
     const coldFiles = this.#coldFiles
-    const isHeir =
+    const ownsThem =
       moment.files().some(({ isCold }) => isCold) ||
       this.head?.manifest.directory === holder.directory ||
       // A node of 0.2.0 has recorded a prefix even if it was refused.
       (this.#isRecorded && (!isNode || this.#wasWriter)) ||
       (isRestored && unknownTo(moment, coldFiles).length === 0)
-    if (coldFiles.length === 0 || isHeir) return undefined
+    if (coldFiles.length === 0 || ownsThem) return undefined
     return diverged(
       `${this.#label} has the only copy of cold segments of another directory, which could no longer read them.`,
       'Give each copy of a store, and each node, a prefix of its own.',

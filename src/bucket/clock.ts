@@ -10,8 +10,19 @@ export const TOLERANCE_MS = 5000
 
 export type PointTime = Pick<Point, 'at' | 'skipped' | 'peaks'>
 
-export const serverTime = ({ server }: Bucket): number | undefined =>
-  server?.clockOffset === undefined ? undefined : Math.round(now() + server.clockOffset)
+/**
+ * Returns the earliest and the latest time that the server's clock can show, as estimated from its last response. They
+ * differ if the machine has been suspended since, which stops its monotonic clock, or if its wall clock has been set.
+ */
+export function serverTimes({ server }: Bucket): readonly [number, number] | undefined {
+  if (server?.clockOffset === undefined) return undefined
+  const earliest = Math.round(now() + server.clockOffset)
+  const byWallClock = dateNow() + (server.wallClockOffset ?? -Infinity)
+  return [earliest, Math.max(earliest, byWallClock)]
+}
+
+/** Returns the later estimate. A restore point that is dated too early would bring writes from after `asOf` into a restore. */
+export const serverTime = (bucket: Bucket): number | undefined => serverTimes(bucket)?.[1]
 
 /** Prefers this machine's clock while the server agrees with it, because the server shows only seconds. */
 export function timeAt(bucket: Bucket): number {
@@ -26,7 +37,11 @@ export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skip
  * Whether a point may be later than `time` although its `at` is not, because its clock was behind an earlier point's. If
  * that earlier time still lies in the future, it was the wrong one of the two.
  */
-export function isDoubtful({ at, peaks = [] }: PointTime, time: number, present: number): boolean {
+export function mayBeLaterThan(
+  { at, peaks = [] }: PointTime,
+  time: number,
+  present: number,
+): boolean {
   const isPastAll = time >= present && peaks.every((peak) => peak <= time)
   return at <= time && !isPastAll && peaks.some((peak) => peak <= Math.max(present, time))
 }
@@ -57,7 +72,8 @@ export class HistoryClock {
     const [time, readAt] = [timeAt(this.#bucket), now()]
     const { at: before = time, skipped: earlier = 0, peaks: known = [] } = this.#last ?? {}
     const jump = time - before - Math.round(readAt - (this.#readAt ?? readAt))
-    const isTrusted = serverTime(this.#bucket) !== undefined
+    const estimates = serverTimes(this.#bucket)
+    const isTrusted = estimates !== undefined && estimates[1] - estimates[0] < TOLERANCE_MS
     const isBack = time <= before - TOLERANCE_MS
     const isAhead = jump > DAY_MS && !isTrusted
     const at = isBack ? time : Math.max(time, before)

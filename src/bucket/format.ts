@@ -114,6 +114,8 @@ export interface Manifest {
   readonly directory?: string | undefined
   /** While the store has this removal mark, the history holds nothing that the store has removed. */
   readonly purgedMark?: string | undefined
+  /** The digests of the last points at which another directory has continued this history, oldest first. */
+  readonly handovers?: readonly string[] | undefined
   /** Earlier releases record none. */
   readonly settings?: RecordedSettings | undefined
 }
@@ -150,6 +152,16 @@ export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
   files.flatMap(({ objects, index = [], cold = [], values = [] }) =>
     objects.concat(index, cold, values),
   )
+
+/** Identifies all that a store holds at a restore point: its events, deletions and values, and their form on disk. */
+export function digestOf({ store, log, link, tombstones, tombstone, lost, state }: Point): string {
+  const ofLog = [store, log.events, log.manifest, link, tombstones, tombstone, lost]
+  const ofState = [state?.events, state?.manifest, state?.current, state?.link]
+  return createHash('sha256')
+    .update([...ofLog, ...ofState].join())
+    .digest('hex')
+    .slice(0, 32)
+}
 
 /** Returns a file's entry without those of its indexes and its cold file whose objects are lost. */
 export function withoutLost(
@@ -315,6 +327,7 @@ export const isRecordedSettings = shape({
 
 const isManifest = shape({
   settings: optional(isRecordedSettings),
+  handovers: optional(listOf(isHex)),
   point: isPoint,
   next: isCount,
   parent: optional(isSpan),

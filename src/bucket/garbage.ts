@@ -1,4 +1,5 @@
 // Finds and deletes the objects that no restore point needs any more.
+import { invariant } from '../base/invariant.js'
 import { Task } from '../base/loop/task.js'
 import { Waiters } from '../base/loop/waiters.js'
 import { historyTime } from './clock.js'
@@ -8,15 +9,23 @@ import { FOLDERS, incrementNumber, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import type { Times } from './times.js'
 import { inParallel, SMALL_AT_ONCE, unlessMissing } from './work.js'
 
+/** The objects that no restore point needs. */
+export interface Garbage {
+  /** The keys of all but the increments. */
+  readonly keys: readonly string[]
+  /** There can be millions of increments, so they are judged by their numbers while they are listed. */
+  readonly hasIncrement?: (key: string) => boolean
+}
+
 /**
- * Returns the keys that the restore points of the last `historyMs` do not need. The caller must have put `newest`,
- * confirmed its lease afterwards, and must upload no file meanwhile. No later manifest names any of these keys.
+ * Returns the objects that the restore points of the last `historyMs` do not need. The caller must have put `newest`,
+ * confirmed its lease afterwards, and must upload no file meanwhile. No later manifest names any of these objects.
  */
 export async function findGarbage(
   history: History,
   newest: KeyedManifest,
   historyMs: number,
-): Promise<string[]> {
+): Promise<Garbage> {
   const own = leaseOf(newest.key)
   const needed = new Set([leaseKey(own)])
   // The increments within one lease are numbered consecutively across its manifests, so one range for each lease is
@@ -34,21 +43,23 @@ export async function findGarbage(
     // No restore gets past a damaged manifest, so the history ends there.
     unlessMissing(error)
   }
-  const isNeeded = (key: string): boolean => {
-    if (needed.has(key) || leaseOf(key) > own) return true
-    const kept = isKeyIn('increments/', key) ? increments.get(leaseOf(key)) : undefined
-    return (
-      kept !== undefined && incrementNumber(key) >= kept.next && incrementNumber(key) < kept.end
-    )
+  invariant(needed.has(newest.key), 'garbage collection keeps the newest manifest')
+  const hasIncrement = (key: string): boolean => {
+    if (!isKeyIn('increments/', key) || leaseOf(key) > own) return false
+    const { next = 0, end = 0 } = increments.get(leaseOf(key)) ?? {}
+    return incrementNumber(key) < next || incrementNumber(key) >= end
   }
-  const keys = await Promise.all(FOLDERS.map((folder) => history.keysIn(folder)))
-  return keys.flat().filter((key) => !isNeeded(key))
+  const others = FOLDERS.filter((folder) => folder !== 'increments/')
+  const keys = (await Promise.all(others.map((folder) => history.keysIn(folder)))).flat()
+  return { keys: keys.filter((key) => !needed.has(key) && leaseOf(key) <= own), hasIncrement }
 }
 
 /** Deletes garbage beside all other work, because a week of increments can take an hour. */
 export class Collector {
   readonly #history: History
   readonly #keys = new Set<string>()
+  /** Set until a listing of the increments has been deleted to its end. */
+  #hasIncrement: Garbage['hasIncrement']
   readonly #emptied = new Waiters<void>()
   readonly #attempted = new Waiters<void>()
   readonly #task: Task
@@ -66,7 +77,8 @@ export class Collector {
       onFailure: ({ error }) => note(error),
     })
     void this.#task.run(async () => {
-      while (this.isBusy) await this.#deleteSome()
+      while (this.isBusy)
+        await (this.#keys.size > 0 ? this.#deleteKeys() : this.#deleteIncrements())
       this.#emptied.resolve(() => true)
       note(undefined)
       return Infinity
@@ -74,12 +86,14 @@ export class Collector {
   }
 
   get isBusy(): boolean {
-    return this.#keys.size > 0
+    return this.#keys.size > 0 || this.#hasIncrement !== undefined
   }
 
   /** Resolves once the objects are gone. Failures are retried until the collector is stopped. */
-  delete(keys: readonly string[]): Promise<void> {
+  delete({ keys, hasIncrement }: Garbage): Promise<void> {
     for (const key of keys) this.#keys.add(key)
+    // What was garbage once stays so, which is why a later search can replace an earlier one.
+    this.#hasIncrement = hasIncrement ?? this.#hasIncrement
     this.#task.wake()
     return this.#emptied.add()
   }
@@ -97,7 +111,7 @@ export class Collector {
   }
 
   /** Manifests go first, so that an interruption leaves none without its objects. */
-  #deleteSome(): Promise<void> {
+  #deleteKeys(): Promise<void> {
     const { bucket, signal } = this.#history
     const all = [...this.#keys]
     const manifests = all.filter((key) => key.startsWith('manifests/'))
@@ -105,5 +119,17 @@ export class Collector {
       await bucket.delete(key, signal)
       this.#keys.delete(key)
     })
+  }
+
+  async #deleteIncrements(): Promise<void> {
+    const { bucket, signal } = this.#history
+    const isGarbage = this.#hasIncrement as (key: string) => boolean
+    const isCurrent = (): boolean => this.#hasIncrement === isGarbage
+    const deletePage = async (keys: readonly string[]): Promise<boolean> => {
+      await inParallel(keys.filter(isGarbage), SMALL_AT_ONCE, (key) => bucket.delete(key, signal))
+      return isCurrent()
+    }
+    await bucket.scan('increments/', deletePage, signal)
+    if (isCurrent()) this.#hasIncrement = undefined
   }
 }

@@ -95,12 +95,19 @@ export class History {
 
   /** Whether the prefix has any of a store's data, with or without a manifest. */
   async hasData(): Promise<boolean> {
-    for (const folder of ['files/', 'increments/'] as const)
-      if ((await this.keysIn(folder)).length > 0) return true
-    return false
+    let hasFound = false
+    for (const folder of ['files/', 'increments/'] as const) {
+      const findsNone = (keys: readonly string[]): boolean => {
+        hasFound = keys.some((key) => isKeyIn(folder, key))
+        return !hasFound
+      }
+      if (!hasFound) await this.bucket.scan(folder, findsNone, this.signal)
+    }
+    return hasFound
   }
 
-  async keysIn(folder: Folder): Promise<string[]> {
+  /** Increments can be too many for this: use `Bucket.scan()`. */
+  async keysIn(folder: Exclude<Folder, 'increments/'>): Promise<string[]> {
     return (await this.bucket.list(folder, this.signal)).filter((key) => isKeyIn(folder, key))
   }
 

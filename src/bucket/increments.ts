@@ -1,5 +1,6 @@
 // Uploads increments, which contain the bytes appended to the log and the state log. Only one is in flight at a time,
 // so the bucket never has a gap.
+import { invariant } from '../base/invariant.js'
 import { now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { type AppendedRange, encodeIncrement, isOfStateLog, type Point } from './format.js'
@@ -100,6 +101,7 @@ export class Increments {
   async send(moment: Moment, backlog: Backlog): Promise<void> {
     let { replacesState } = backlog
     const { files } = backlog
+    invariant(this.#inFlight === undefined, "an increment's key is never used for different bytes")
     do {
       let { log, state } = this.#sent as UploadedState
       if (replacesState) state = undefined

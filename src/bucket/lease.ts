@@ -6,12 +6,13 @@
 // writer confirms before it acknowledges an upload, and before it deletes anything.
 import { isRecord } from '../base/describe.js'
 import { bucketError } from '../base/errors.js'
+import { invariant } from '../base/invariant.js'
 import { aborted, unlessAborted } from '../base/loop/abort.js'
 import { type Failures, Task } from '../base/loop/task.js'
 import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { printable } from '../base/printable.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
-import { serverTime, TOLERANCE_MS } from './clock.js'
+import { serverTime, serverTimes, TOLERANCE_MS } from './clock.js'
 import { isRestoredPoint, type RestoredPoint } from './format.js'
 import { History } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
@@ -25,25 +26,25 @@ const MAX_RENEWALS = 2000
 export interface Holder {
   /** The id of the store's directory. Of its copies, only a snapshot of the whole volume has the same. */
   readonly directory: string
-  /** The boot of its machine, and the directory's lock within that. Two running stores never have the same pair. */
+  /** `boot` identifies the boot of its machine, and `lock` the directory's lock. Two running stores never have the same pair. */
   readonly boot: string
   readonly lock: string
   readonly host: string
 }
 
 /** What each lease inherits from the previous one. */
-interface Heritage {
+interface InheritedFields {
   /** The time of the last garbage collection. */
   collectedAt: number
-  /** The history reaches at least this far. */
+  /** The newest point that is known to have been uploaded. The history reaches at least this far. */
   end: RestoredPoint | undefined
-  /** Set by `tetralog takeover`: see admission.ts. */
+  /** Lets one directory override the prefix's objections. `tetralog takeover` sets it, and admission.ts checks it. */
   permit: string | undefined
   /** The number of events to which a rollback or a takeover has cut the history. */
   cutTo: number | undefined
 }
 
-interface LeaseRecord extends Holder, Readonly<Heritage> {
+interface LeaseRecord extends Holder, Readonly<InheritedFields> {
   readonly at: number
   /** The same time by the server's clock. */
   readonly serverAt: number | undefined
@@ -57,7 +58,7 @@ export interface BucketLease extends LeaseRecord {
 }
 
 export interface LeaseWaitOptions {
-  /** The caller. There is no need to wait for a lease that was taken under its lock. */
+  /** Identifies the caller, who need not wait for a lease that was taken under its own lock. */
   readonly own: Holder | undefined
   readonly times: Times
   readonly signal: AbortSignal | undefined
@@ -110,15 +111,16 @@ export async function awaitFreeLease(
   { own, times, signal, onWait }: LeaseWaitOptions,
 ): Promise<BucketLease | undefined> {
   const first = await greatestLease(bucket, signal)
-  const since = now()
+  let renewedBy: number | undefined
   for (let found = first; found !== undefined; found = await greatestLease(bucket, signal)) {
     const mayBeOwn = found.directory === own?.directory
     if (found.released || (mayBeOwn && found.boot === own.boot && found.lock === own.lock))
       return found
     if (found.id !== first?.id || found.at !== first.at) throw locked(bucket, found.host)
-    // The clocks of two machines cannot be compared.
-    const age = (serverTime(bucket) ?? 0) - (found.serverAt ?? Infinity) - TOLERANCE_MS
-    if (Math.max(age, now() - since) >= times.leaseMs) return found
+    renewedBy ??= await latestRenewalOf(bucket, found, signal)
+    // The monotonic clock may stand still, which only makes the wait longer.
+    const age = Math.max(now() - renewedBy, ageOnServer(bucket, found))
+    if (age >= times.leaseMs) return found
     await onWait?.(
       mayBeOwn ? watching(bucket, times) : waitingFor(bucket, found.host, times),
       mayBeOwn,
@@ -127,6 +129,23 @@ export async function awaitFreeLease(
   }
   return undefined
 }
+
+/**
+ * Returns a time on the monotonic clock after which a lease has not been renewed. The clocks of two machines cannot be
+ * compared, so that is the present, unless the lease's file shows that it is older.
+ */
+async function latestRenewalOf(
+  bucket: Bucket,
+  { id }: BucketLease,
+  signal: AbortSignal | undefined,
+): Promise<number> {
+  const age = await bucket.ageOf(leaseKey(id), signal).catch(() => undefined)
+  return now() - Math.max((age ?? 0) - TOLERANCE_MS, 0)
+}
+
+/** Returns how old a lease is at least, by the server's clock. Its holder has recorded the latest possible time. */
+const ageOnServer = (bucket: Bucket, { serverAt = Infinity }: BucketLease): number =>
+  (serverTimes(bucket)?.[0] ?? 0) - serverAt - TOLERANCE_MS
 
 const locked = ({ label }: Bucket, host?: string): Error =>
   bucketError(
@@ -152,7 +171,7 @@ export const releasedLease = (end: RestoredPoint, cutTo: number | undefined): Bu
 
 export class Lease {
   readonly id: string
-  readonly heritage: Heritage
+  readonly inherited: InheritedFields
   readonly #bucket: Bucket
   readonly #holder: Holder
   #puts = 0
@@ -162,7 +181,7 @@ export class Lease {
   private constructor(bucket: Bucket, holder: Holder, id: string, before: BucketLease | undefined) {
     this.id = id
     const { collectedAt = 0, end, permit, cutTo } = before ?? {}
-    this.heritage = { collectedAt, end, permit, cutTo }
+    this.inherited = { collectedAt, end, permit, cutTo }
     this.#bucket = bucket
     this.#holder = holder
   }
@@ -182,13 +201,18 @@ export class Lease {
     const newest = await new History(bucket, signal).newestKey()
     const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
     const lease = new Lease(bucket, holder, leaseAfter(greatest, suffix), before)
+    invariant(
+      lease.id > (greatest ?? ''),
+      'a new lease sorts after all earlier leases and manifests',
+    )
     if (before?.probed !== bucket.label) await probe(bucket, lease.id, signal)
     await lease.#put(false, signal)
     await lease.confirm(signal)
     return lease
   }
 
-  get isWornOut(): boolean {
+  /** Whether the lease has been renewed so often that it must be replaced with a new one. */
+  get hasTooManyVersions(): boolean {
     return this.#bucket.server?.keepsVersions === true && this.#puts > MAX_RENEWALS
   }
 
@@ -222,7 +246,10 @@ export class Lease {
     }, renewMs)
   }
 
-  /** A release that the previous put has overtaken is repeated, or a successor would wait, and miss the heritage. */
+  /**
+   * Marks the lease as free. A server may apply a renewal that was sent just before the release after it, so in that case
+   * the release is read back and repeated. Otherwise a successor would have to wait, and would inherit outdated fields.
+   */
   async release(): Promise<void> {
     const mayBeOvertaken = this.#bucket.server !== undefined && now() - this.#putAt < REORDERING_MS
     const sent = await this.#put(true, undefined)
@@ -238,7 +265,7 @@ export class Lease {
     const times = { at: dateNow(), serverAt: serverTime(this.#bucket) }
     // If the first confirmation fails, the next attempt probes again.
     const probed = this.#puts++ > 0 ? this.#bucket.label : undefined
-    const record: LeaseRecord = { ...this.#holder, ...this.heritage, ...times, released, probed }
+    const record: LeaseRecord = { ...this.#holder, ...this.inherited, ...times, released, probed }
     const body = Buffer.from(stringifyJson(record))
     this.#putAt = Number.POSITIVE_INFINITY
     await this.#bucket.put(leaseKey(this.id), body, signal).finally(() => {

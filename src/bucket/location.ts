@@ -44,6 +44,8 @@ const MODULE_ENDING = /\.[cm]?[jt]s$/
 const PARAMETERS = ['endpoint', 'region', 'auth', 'addressing']
 /** S3 allows 1,024 bytes in a key. The remainder is reserved for the names below the prefix. */
 const MAX_PREFIX_BYTES = 800
+/** A lease has its prefix's URL, and must stay a small object even if every byte of it is escaped. */
+const MAX_URL_BYTES = 8192
 const SECRETS_ELSEWHERE =
   'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass the option credentials'
 
@@ -59,6 +61,8 @@ export function checkLocation(
   if (typeof given !== 'string') {
     throw invalidArgument(ofUrl, `must be a string or a URL, not ${describe(given)}`)
   }
+  if (Buffer.byteLength(given) > MAX_URL_BYTES)
+    throw invalidArgument(ofUrl, `has more than ${MAX_URL_BYTES} bytes: use a shorter one`)
   const text = wellFormed(given, ofUrl).trim()
   const parts = S3_URL.exec(text)
   if (parts !== null) return s3Location(parts, credentials, argument)
@@ -206,6 +210,8 @@ interface Setting {
 function endpointOf(setting: Setting | undefined, argument: string): string | undefined {
   if (setting === undefined) return undefined
   const { value, source } = setting
+  if (Buffer.byteLength(value) > MAX_URL_BYTES)
+    throw invalidArgument(argument, `${source}, which has more than ${MAX_URL_BYTES} bytes`)
   if (value.includes('@')) {
     const problem = `${source}, which must not contain credentials: ${SECRETS_ELSEWHERE}`
     throw invalidArgument(argument, problem)

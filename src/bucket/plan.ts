@@ -1,7 +1,7 @@
 // Chooses the restore point for a time or a position, and fetches its objects.
 import { bucketError, bucketReason, invalidArgument } from '../base/errors.js'
 import { now, wait } from '../base/platform.js'
-import { isDoubtful, timeAt } from './clock.js'
+import { mayBeLaterThan, timeAt } from './clock.js'
 import {
   type Increment,
   objectsOf,
@@ -32,8 +32,8 @@ function excess({ at, log }: Point, asOf: AsOf): number {
   return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
 }
 
-const isInDoubt = ({ bucket }: History, point: Point, asOf: AsOf): boolean =>
-  asOf !== undefined && 'time' in asOf && isDoubtful(point, asOf.time, timeAt(bucket))
+const hasAmbiguousTime = ({ bucket }: History, point: Point, asOf: AsOf): boolean =>
+  asOf !== undefined && 'time' in asOf && mayBeLaterThan(point, asOf.time, timeAt(bucket))
 
 const describe = ({ at, log }: Point): string =>
   `${new Date(at).toISOString()}, ${log.events === 0 ? 'before the first event' : `at position ${log.events - 1}`}`
@@ -111,7 +111,7 @@ export class Plan {
   readonly history: History
   readonly manifest: KeyedManifest
   /** Whether the next point was left out, because its clock was behind. */
-  isBeforeDoubt = false
+  endsBeforeAmbiguousPoint = false
   /** The number after that of the manifest's last increment. */
   readonly #end: number
   readonly #asOf: AsOf
@@ -146,14 +146,14 @@ export class Plan {
       await refuseUnreached(history, newest, asOf)
     let oldest = newest
     for await (const manifest of history.ancestry(newest)) {
-      if (excess(manifest.point, asOf) <= 0 && !isInDoubt(history, manifest.point, asOf)) {
+      if (excess(manifest.point, asOf) <= 0 && !hasAmbiguousTime(history, manifest.point, asOf)) {
         const plan = new Plan(history, manifest, await history.endOf(manifest), asOf, onProgress)
-        plan.isBeforeDoubt = isInDoubt(history, oldest.point, asOf)
+        plan.endsBeforeAmbiguousPoint = hasAmbiguousTime(history, oldest.point, asOf)
         return plan
       }
       oldest = manifest
     }
-    if (isInDoubt(history, oldest.point, asOf))
+    if (hasAmbiguousTime(history, oldest.point, asOf))
       throw invalidArgument(
         'options.asOf',
         `cannot be found, because ${history.bucket.label} was written with a clock that was behind: pass a position`,
@@ -203,9 +203,9 @@ export class Plan {
         throw history.missing(keyOf(number), advice)
       }
       const { point, ranges } = increment
-      const isDoubted = point !== undefined && isInDoubt(history, point, this.#asOf)
-      if (isDoubted || (point !== undefined && excess(point, this.#asOf) > 0)) {
-        this.isBeforeDoubt = isDoubted
+      const isAmbiguous = point !== undefined && hasAmbiguousTime(history, point, this.#asOf)
+      if (isAmbiguous || (point !== undefined && excess(point, this.#asOf) > 0)) {
+        this.endsBeforeAmbiguousPoint = isAmbiguous
         break
       }
       parts.push(increment)

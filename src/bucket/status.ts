@@ -8,7 +8,7 @@ export interface UploadStatus {
   readonly adoptedSettings?: RecordedSettings | undefined
   /** The position of the newest event in the bucket. */
   readonly position: number
-  /** The same as of the last confirmation of the lease. Every later writer has these events. */
+  /** What `position` was when the lease was last confirmed. Every later writer has the events up to there. */
   readonly confirmed: number
   /** Whether the prefix has accepted this store. */
   readonly hasHeld: boolean
@@ -20,7 +20,7 @@ export interface UploadStatus {
   readonly purged: number
   readonly problem: ErrorData | undefined
   /** Whether that problem holds up uploads. A lost cold segment or undeleted garbage does not. */
-  readonly isHindered: boolean
+  readonly isBlocked: boolean
 }
 
 export const firstStatus = (): UploadStatus => ({
@@ -31,5 +31,5 @@ export const firstStatus = (): UploadStatus => ({
   isBehind: true,
   purged: 0,
   problem: undefined,
-  isHindered: false,
+  isBlocked: false,
 })

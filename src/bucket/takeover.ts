@@ -16,9 +16,9 @@ export async function takeOver(
   const objections = await admission.objections(moment)
   if (objections.length > 0 && !dryRun) {
     const lease = await Lease.take(history.bucket, claim.holder, before, history.signal)
-    lease.heritage.permit = admission.permit
+    lease.inherited.permit = admission.permit
     const { events } = moment.point.log
-    if (events < (admission.point?.log.events ?? 0)) lease.heritage.cutTo = events
+    if (events < (admission.point?.log.events ?? 0)) lease.inherited.cutTo = events
     await lease.release()
   }
   return objections.map(({ problem }) => problem)

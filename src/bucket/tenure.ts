@@ -1,6 +1,7 @@
 // A tenure is the period in which a writer holds one lease. It starts by taking over the history in the bucket, and
 // then continues that history with manifests and increments.
 import { fromNative, hasCode } from '../base/errors.js'
+import { invariant } from '../base/invariant.js'
 import { dateNow, now } from '../base/platform.js'
 import { Admission, type Claim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
@@ -42,7 +43,7 @@ export interface Purge {
   readonly isForced: boolean
   /** The store's current mark, or undefined if removed data may stay for `historyMs`. */
   readonly mark?: string | undefined
-  /** The same mark, if the local files no longer have any of what it stands for. */
+  /** Equals `mark` if the local files no longer have any of the removed data, and is undefined otherwise. */
   readonly purgedMark?: string | undefined
 }
 
@@ -57,6 +58,8 @@ export interface Candidate extends LeaseWaitOptions, Claim {
   readonly firstMark: string | undefined
   pin(): Promise<Moment>
   warn(message: string): void
+  /** Called if another directory has held the last lease. */
+  onOtherWriter(): void
   /** Called after each attempt to delete garbage, with the error if there was one. */
   onCollection(error: unknown, tenure: Tenure): void
 }
@@ -82,6 +85,7 @@ export class Tenure {
   readonly #ending = new AbortController()
   /** The history that the bucket had before this tenure's first manifest. */
   readonly #adopted: Span | undefined
+  readonly #handovers: readonly string[]
   #newest: KeyedManifest | undefined
   /**
    * The last manifest that the history needs. Those of the next hour only shorten a restore, so each replaces the
@@ -94,7 +98,7 @@ export class Tenure {
   #comparedAt = 0
   /** An object that was missing, until a manifest has its replacement. */
   #missingKey: string | undefined
-  /** The same object from then on, until the lease is confirmed. */
+  /** An object whose replacement is in a manifest. The repair is announced once the lease has been confirmed. */
   #repairedKey: string | undefined
   #purgedMark: string | undefined
   /** The number of the latest purge that has ended the earlier restore points. */
@@ -104,7 +108,7 @@ export class Tenure {
     bucket: Bucket,
     lease: Lease,
     candidate: Candidate,
-    { head, point }: Admission,
+    { head, point, handovers }: Admission,
   ) {
     const { given, holder, times, warn, onCollection, firstMark } = candidate
     const { settings: ofBucket, directory } = head?.manifest ?? {}
@@ -125,6 +129,7 @@ export class Tenure {
     this.#candidate = candidate
     this.#files = new StoredFiles(bucket, lease.id)
     this.#adopted = head?.span
+    this.#handovers = handovers
     this.#purgedMark = head ? head.manifest.purgedMark : firstMark
   }
 
@@ -132,14 +137,21 @@ export class Tenure {
   static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
     const { holder, signal, leaseSuffix } = candidate
     const history = new History(bucket, signal)
-    const check = (lease: BucketLease | undefined) =>
-      ifAdmitted(history, candidate, lease, async () => {})
+    const check = async (lease: BucketLease | undefined, isWaiting = false): Promise<void> => {
+      const isOwn = lease === undefined || lease.directory === holder.directory
+      if (!isOwn) candidate.onOtherWriter()
+      await withAdmission(history, candidate, lease, async (admission, moment) => {
+        // A store accepts writes while it waits for a lease of its own directory, so a stale snapshot has to be refused
+        // at once. So has an outdated directory, whose update would otherwise wait for the same lease again.
+        if (!isWaiting || isOwn || admission.isOutdated(moment)) await admission.refuse(moment)
+      })
+    }
     let early: Promise<void> | undefined
     const before = await awaitFreeLease(bucket, {
       ...candidate,
       async onWait(reason, mayBeOwn) {
-        // Such a store accepts writes while it waits, so an outdated snapshot has to be refused now.
-        if (mayBeOwn) early ??= greatestLease(bucket, signal).then(check)
+        if (mayBeOwn || !(candidate.hasHeld || candidate.isCommand || candidate.isNode))
+          early ??= greatestLease(bucket, signal).then((lease) => check(lease, true))
         await early
         candidate.onWait?.(reason, mayBeOwn)
       },
@@ -148,7 +160,8 @@ export class Tenure {
     await check(before)
     const lease = await Lease.take(bucket, holder, before, signal, leaseSuffix)
     try {
-      return await ifAdmitted(history, candidate, before, async (admission, moment) => {
+      return await withAdmission(history, candidate, before, async (admission, moment) => {
+        await admission.refuse(moment)
         const tenure = new Tenure(bucket, lease, candidate, admission)
         await tenure.#files.adopt(admission.head?.manifest.files ?? [], moment)
         const warning = admission.warning()
@@ -232,11 +245,13 @@ export class Tenure {
       ...(parent && !purges && { parent }),
       directory: holder.directory,
       purgedMark,
+      ...(this.#handovers.length > 0 && { handovers: this.#handovers }),
       settings: this.#settings,
       files,
     }
     // A failed request may still arrive, so each attempt uses a new key.
     const key = manifestKey(this.lease.id, ++this.#manifests)
+    invariant(parent === undefined || parent.manifest < key, 'a manifest sorts after its parent')
     await this.#bucket.put(key, encodeManifest(manifest), signal)
     const base = this.#base
     if (this.#newest && this.#newest.key !== base?.key) this.#replaced.push(this.#newest.key)
@@ -271,10 +286,10 @@ export class Tenure {
     this.#missingKey = replaceable
   }
 
-  /** Records for the next put of the lease that the bucket has a moment. */
+  /** Notes that a moment has been uploaded. The next renewal or release of the lease stores that. */
   noteUploaded({ point }: Moment): void {
     const span = { manifest: (this.#newest as KeyedManifest).key, end: this.increments.next }
-    Object.assign(this.lease.heritage, { end: { point, span }, permit: undefined })
+    Object.assign(this.lease.inherited, { end: { point, span }, permit: undefined })
   }
 
   /** Confirms the lease. Only then is a repair announced, because a successor ignores what came after its own lease. */
@@ -290,7 +305,7 @@ export class Tenure {
   /** Confirms the lease after a manifest, and drops the manifests that this one has replaced. */
   async confirmManifest(): Promise<void> {
     await this.confirm()
-    if (this.#replaced.length > 0) void this.collector.delete(this.#replaced.splice(0))
+    if (this.#replaced.length > 0) void this.collector.delete({ keys: this.#replaced.splice(0) })
   }
 
   /** Whether `periods` times the usual time has passed since the last garbage collection. */
@@ -298,7 +313,7 @@ export class Tenure {
     const [historyMs, { times }] = [this.#historyMs, this.#candidate]
     if (historyMs === Number.POSITIVE_INFINITY) return false
     const everyMs = Math.min(times.collectMs, Math.max(historyMs, times.manifestMs))
-    return Math.abs(dateNow() - this.lease.heritage.collectedAt) >= periods * everyMs
+    return Math.abs(dateNow() - this.lease.inherited.collectedAt) >= periods * everyMs
   }
 
   /** Finds the garbage, and calls `onDone` once it is deleted. Call this only after `confirmManifest()`. */
@@ -308,7 +323,7 @@ export class Tenure {
     const hasPurged = purge !== undefined && purge.number === this.#lastPurge
     const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)
     void this.collector.delete(garbage).then(() => {
-      this.lease.heritage.collectedAt = dateNow()
+      this.lease.inherited.collectedAt = dateNow()
       if (hasPurged && server?.keepsVersions)
         warn(
           `${label} keeps old versions of deleted objects, so the purged data remains there until those expire. Make sure that a lifecycle rule expires noncurrent versions, or that soft delete is short enough.`,
@@ -318,8 +333,8 @@ export class Tenure {
   }
 }
 
-/** Reads what the prefix holds, rejects unless the directory may have it, and then runs `work`. */
-async function ifAdmitted<T>(
+/** Reads what the prefix holds, pins the directory's files, and passes both to `work`. */
+async function withAdmission<T>(
   history: History,
   candidate: Candidate,
   lease: BucketLease | undefined,
@@ -329,7 +344,6 @@ async function ifAdmitted<T>(
   for (;;) {
     const moment = await candidate.pin()
     try {
-      await admission.refuse(moment)
       return await work(admission, moment)
     } catch (error) {
       // Retry if the state log was replaced meanwhile. If the store itself has closed, the next pin fails.

@@ -25,8 +25,8 @@ import { randomId } from './keys.js'
 import { LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
 import { type Engine, Moment } from './source.js'
-import { Standing, type Work } from './standing.js'
 import { firstStatus, type UploadStatus } from './status.js'
+import { StatusReporter, type Work } from './status-reporter.js'
 import { type Candidate, type Purge, Tenure } from './tenure.js'
 import type { Times } from './times.js'
 
@@ -46,6 +46,8 @@ export interface UploaderHooks {
   report(status: UploadStatus): void
   /** Called repeatedly while the uploader waits for another writer's lease. */
   onWait(reason: Error, mayBeOwn: boolean): void
+  /** Called if another directory has held the last lease, before this one has been compared with the bucket. */
+  onOtherWriter(): void
   warn(message: string): void
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
@@ -57,7 +59,7 @@ const NOT_FAILED = { count: 0, until: 0 }
 /** How long closing waits for garbage to be deleted. */
 const CLOSING_COLLECTION_MS = 5000
 
-/** A caller is served by a round with at least this number, or by any that confirms this position. */
+/** A call of `upload()`. It resolves after a round with at least this number, or after any round that confirms this position. */
 interface UploadRequest {
   readonly round: number
   readonly position: number
@@ -76,7 +78,7 @@ export class Uploader {
   readonly #settings: UploaderSettings
   readonly #hooks: UploaderHooks
   readonly #ended: Promise<void>
-  readonly #standing: Standing
+  readonly #reporter: StatusReporter
   readonly #rounds: Task
   readonly #starting = new Waiters<void>()
   readonly #uploads = new Waiters<UploadRequest>()
@@ -101,11 +103,17 @@ export class Uploader {
     this.#engine = engine
     this.#settings = settings
     this.#hooks = hooks
-    this.#standing = new Standing(settings.previous ?? firstStatus(), (status, hindrance) => {
-      if (settings.localBytes !== undefined)
-        engine.noteOffloading(settings.localBytes, hindrance && nativeProblem(hindrance))
-      hooks.report(status)
-    })
+    this.#reporter = new StatusReporter(
+      settings.previous ?? firstStatus(),
+      (status, blockingProblem) => {
+        if (settings.localBytes !== undefined)
+          engine.noteOffloading(
+            settings.localBytes,
+            blockingProblem && nativeProblem(blockingProblem),
+          )
+        hooks.report(status)
+      },
+    )
     this.#wasDisplaced = isBucketConflict(settings.previous?.problem)
     this.#rounds = new Task({
       keeps: 'process',
@@ -122,7 +130,7 @@ export class Uploader {
    * been confirmed afterwards.
    */
   async upload(position = Infinity): Promise<void> {
-    if (position > this.#standing.progress.confirmed)
+    if (position > this.#reporter.progress.confirmed)
       await this.#await(this.#uploads, { round: this.#nextRound, position })
   }
 
@@ -157,7 +165,7 @@ export class Uploader {
     const tenure = this.#tenure
     tenure?.end(closed())
     await this.#background
-    const problem = this.#standing.hindrance
+    const problem = this.#reporter.blockingProblem
     this.#reject(closed())
     if (bucketReason(problem) === 'unreachable') return
     await tenure?.lease.release().catch(({ message }: Error) => {
@@ -174,10 +182,10 @@ export class Uploader {
   async #finish(tenure: Tenure): Promise<boolean> {
     // Without this, a program that only ever runs briefly would never collect garbage.
     const isOverdue = tenure.isCollectionDue(2)
-    const isPurging = (this.#purge?.number ?? 0) > this.#standing.progress.purged
+    const isPurging = (this.#purge?.number ?? 0) > this.#reporter.progress.purged
     if (!isPurging && !this.#awaitsManifest && !isOverdue) return true
     await this.#background
-    if ((this.#duePurge || this.#awaitsManifest) && this.#standing.hindrance === undefined)
+    if ((this.#duePurge || this.#awaitsManifest) && this.#reporter.blockingProblem === undefined)
       return false
     // The next start deletes the rest.
     await within(CLOSING_COLLECTION_MS, tenure.collector.settled(), undefined)
@@ -192,8 +200,8 @@ export class Uploader {
   /** Whether a task has failed, and must wait for its retry. */
   get #isBackingOff(): boolean {
     return (
-      this.#standing.hasFailed('round') ||
-      this.#standing.hasFailed('lease') ||
+      this.#reporter.hasFailed('round') ||
+      this.#reporter.hasFailed('lease') ||
       now() < this.#failed.until
     )
   }
@@ -206,14 +214,14 @@ export class Uploader {
 
   async #step(): Promise<number> {
     const [isLast, beganAt] = [this.#isClosing, now()]
-    if (this.#tenure?.lease.isWornOut && !this.#background && this.#purges.size === 0) {
+    if (this.#tenure?.lease.hasTooManyVersions && !this.#background && this.#purges.size === 0) {
       this.#tenure.end(closed())
       this.#tenure = undefined
     }
     let tenure = this.#tenure
     let round = Number.POSITIVE_INFINITY
     const isServed = (wanted: UploadRequest): boolean =>
-      wanted.round <= round || wanted.position <= this.#standing.progress.confirmed
+      wanted.round <= round || wanted.position <= this.#reporter.progress.confirmed
     try {
       tenure ??= await this.#begin()
       round = this.#nextRound++
@@ -221,7 +229,7 @@ export class Uploader {
       await this.#round(tenure, isAwaited)
       if (isAwaited) {
         await tenure.confirm()
-        this.#standing.confirmedLease()
+        this.#reporter.confirmedLease()
       }
       this.#note('round', undefined, tenure)
       this.#uploads.resolve(isServed)
@@ -248,8 +256,8 @@ export class Uploader {
     await this.#background
     const tenure = await Tenure.begin(this.#bucket, {
       ...this.#settings,
-      hasHeld: this.#standing.progress.hasHeld,
-      recordedSettings: this.#standing.progress.adoptedSettings ?? this.#settings.recordedSettings,
+      hasHeld: this.#reporter.progress.hasHeld,
+      recordedSettings: this.#reporter.progress.adoptedSettings ?? this.#settings.recordedSettings,
       leaseSuffix: this.#leaseSuffix,
       // After being displaced, wait even for a lease under this lock. The image of a running machine has the same one,
       // and the two would keep taking the lease from each other.
@@ -258,12 +266,13 @@ export class Uploader {
       onWait: (reason, mayBeOwn) => {
         this.#hooks.onWait(reason, mayBeOwn)
         // After a power cut, even closing waits for the lease, or a program that runs briefly would never upload again.
-        if (mayBeOwn && !isBucketConflict(this.#standing.hindrance)) return
+        if (mayBeOwn && !isBucketConflict(this.#reporter.blockingProblem)) return
         if (this.#isClosing) waiting.abort(closed())
         this.#reject(reason)
       },
       pin: () => Moment.of(this.#engine, store),
       warn: this.#hooks.warn,
+      onOtherWriter: this.#hooks.onOtherWriter,
       onCollection: (thrown, own) => {
         const error = this.#note('garbage', thrown, own)
         if (error !== undefined) this.#purges.reject(() => error)
@@ -272,10 +281,10 @@ export class Uploader {
     this.#tenure = tenure
     this.#leaseSuffix = randomId()
     this.#wasDisplaced = false
-    this.#collectedPurge = this.#standing.progress.purged
+    this.#collectedPurge = this.#reporter.progress.purged
     this.#engine.fence(undefined)
-    this.#standing.update({ adoptedSettings: tenure.adoptedSettings })
-    this.#standing.tookLease(tenure.adoptedPosition)
+    this.#reporter.update({ adoptedSettings: tenure.adoptedSettings })
+    this.#reporter.tookLease(tenure.adoptedPosition)
     this.#starting.resolve(() => true)
     void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))
     return tenure
@@ -304,9 +313,9 @@ export class Uploader {
         now() - increments.sentAt < times.manifestMs &&
         !this.#isManifestDue(tenure, moment, purge)
       )
-        return this.#standing.update({ completeAt })
+        return this.#reporter.update({ completeAt })
       if (backlog !== 'none') {
-        this.#standing.update({ isBehind: true })
+        this.#reporter.update({ isBehind: true })
         await this.#hooks.beforeSending(tenure.signal)
       }
       if (backlog === 'manifest') {
@@ -316,7 +325,7 @@ export class Uploader {
         this.#note('loss', tenure.loss, tenure)
       } else if (backlog !== 'none') await increments.send(moment, backlog)
       tenure.noteUploaded(moment)
-      this.#standing.update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
+      this.#reporter.update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
       this.#awaitsManifest = this.#isClosing && tenure.lacksRewritten(moment)
       if (batch === undefined && !this.#isManifestDue(tenure, moment, purge)) return
       isHandedOver = true
@@ -345,7 +354,7 @@ export class Uploader {
     if (purge !== undefined) return this.#duePurge !== undefined
     if (this.#isClosing) return this.#awaitsManifest
     return (
-      this.#standing.hasFailed('manifest') ||
+      this.#reporter.hasFailed('manifest') ||
       this.#isCollectionDue(tenure) ||
       this.#isOffloadingDue ||
       tenure.needsManifest(moment)
@@ -380,7 +389,7 @@ export class Uploader {
   }
 
   #notePurged(purged: number): void {
-    this.#standing.update({ purged })
+    this.#reporter.update({ purged })
     this.#purges.resolve((number) => number <= purged)
   }
 
@@ -391,10 +400,10 @@ export class Uploader {
     // A task that fails after its tenure has ended fails for the same reason.
     if (tenure?.signal.aborted) return tenure.signal.reason
     const error = thrown instanceof LeaseVanished ? this.#vanished() : fromNative(thrown)
-    if (error === undefined) this.#standing.succeeded(task)
+    if (error === undefined) this.#reporter.succeeded(task)
     else if (isBucketConflict(error) || thrown instanceof LeaseVanished)
       this.#resign(error as Error)
-    else if (!hasCode(error, 'ERR_CLOSED')) this.#standing.failed(task, toData(error))
+    else if (!hasCode(error, 'ERR_CLOSED')) this.#reporter.failed(task, toData(error))
     return error
   }
 
@@ -412,6 +421,6 @@ export class Uploader {
     // A node's writes are safe in the journal, so a conflict over the bucket does not stop them.
     if (isBucketConflict(error) && !this.#settings.isNode)
       this.#engine.fence(nativeProblem(problem))
-    this.#standing.lostLease(problem)
+    this.#reporter.lostLease(problem)
   }
 }

@@ -149,23 +149,37 @@ export class BucketDurability {
     }
   }
 
-  /** Like `after()`, for a deletion. That has no position, so only a new upload can confirm it. */
-  async afterDeletion<T>(remove: () => Promise<T>): Promise<T> {
-    let result!: T
-    await this.after(async () => {
-      result = await remove()
-      return { count: 1, lastPosition: Number.MAX_SAFE_INTEGER }
-    })
-    return result
+  /**
+   * Runs a call that changes which events can be read, such as a deletion. If the store has this durability, it then
+   * waits for the bucket, unless `hasChanged` says that the call had no effect. Such a change has no position, so only a
+   * new upload can confirm it.
+   */
+  afterChange<T>(change: () => Promise<T>, hasChanged = (): boolean => true): Promise<T> {
+    if (this.level !== 'default') return change()
+    const end = this.#parts.shutdown.begin('projections')
+    const run = async (): Promise<T> => {
+      const result = await change()
+      if (hasChanged())
+        await this.confirm(Number.MAX_SAFE_INTEGER).catch((error: unknown) =>
+          Promise.reject(storedLocally(error, CHANGE_STORED)),
+        )
+      return result
+    }
+    return run().finally(end)
   }
 }
 
+const EVENTS_STORED =
+  'The events are stored locally, but the bucket has not confirmed them. To wait again, call upload(), or repeat the call with the same id.'
+const CHANGE_STORED =
+  'The change is stored locally, but the bucket has not confirmed it. To wait again, call upload().'
+
 /** It is not retryable, because an append without ids would then be stored twice. */
-function storedLocally(cause: unknown): unknown {
+function storedLocally(cause: unknown, outcome = EVENTS_STORED): unknown {
   // The server was restored meanwhile, and may lack the events.
   if (hasCode(cause, 'ERR_CHECKPOINT_DIVERGED'))
     return Object.assign(cause as Error, { written: 'unknown' })
-  const message = `The events are stored locally, but the bucket has not confirmed them. To wait again, call upload(), or repeat the call with the same id. ${messageOf(cause)}`
+  const message = `${outcome} ${messageOf(cause)}`
   const reason = bucketReason(cause) ?? 'unreachable'
   return afterAppend(
     new CodedError({ code: 'ERR_BUCKET', message, retryable: false }, { reason }, { cause }),

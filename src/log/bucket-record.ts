@@ -28,6 +28,8 @@ export interface BucketRecord {
   readonly segmentMaxBytes?: number | undefined
   readonly deferPurge?: true | undefined
   readonly isDefaultDurability?: true | undefined
+  /** The numbers of the segments in which repairs have given up events, until the bucket has the repaired files. */
+  readonly salvaged?: readonly number[] | undefined
   /** The point in the bucket's history from which the directory was restored, and the lease that the restore acquired. */
   readonly origin?:
     | { readonly lease: string; readonly manifest: string; readonly end: number }

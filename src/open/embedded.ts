@@ -167,8 +167,6 @@ export async function openOwn(
   const state = new StateLog(session, changesIntoEngine(native, skipsUnchanged), info.isNode)
   const projections = new ProjectionRegistry(session, state, info, time)
   const retention = new RetentionRules(session, state, info, time, projections)
-  // A new in-memory store has no rules to load.
-  if (path !== undefined) retention.begin()
   const writer = ownWriter(() => context)
   const bucketLevel = (): BucketLevel =>
     context.bucket && (context.bucket.isDefaultDurability ? 'default' : 'optional')

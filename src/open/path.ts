@@ -11,6 +11,7 @@ import { hasCode } from '../base/errors.js'
 import { BUCKET_FILE } from '../log/bucket-record.js'
 import type { StoreContext } from '../log/context.js'
 import { restoreIfVacant } from './bucket/restore.js'
+import { updatingIfOutdated } from './bucket/update.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
 import { warnIfEphemeral } from './ephemeral.js'
@@ -19,10 +20,13 @@ import { listenForCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
 
 export function openPath(path: string, { shared, ...options }: OpenOptions): Promise<StoreContext> {
-  return tracedOpening(path, options.readOnly, async () => {
+  const open = async (): Promise<StoreContext> => {
     if (options.bucket !== undefined) await restoreIfVacant(path, { ...options, shared })
     if (options.node !== undefined) await clonePeerIfNeeded(path, { ...options, shared })
-    const context = await (shared ? openShared(path, options) : openUnshared(path, options, false))
+    return shared ? openShared(path, options) : openUnshared(path, options, false)
+  }
+  return tracedOpening(path, options.readOnly, async () => {
+    const context = await updatingIfOutdated(path, { ...options, shared }, open)
     warnIfEphemeral(path, options)
     return context
   })

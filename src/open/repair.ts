@@ -12,7 +12,13 @@ import { type NativeObjects, repair as nativeRepair } from '../native/binding.js
 import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
 import { withObjects } from './bucket/cold.js'
-import { losesData, type RepairRun, refuseOtherPrefix, repairFromBucket } from './bucket/repair.js'
+import {
+  losesData,
+  type RepairRun,
+  recordSalvaged,
+  refuseOtherPrefix,
+  repairFromBucket,
+} from './bucket/repair.js'
 import type { CheckedRepairOptions } from './options.js'
 
 /** The report as the addon returns it. */
@@ -63,14 +69,16 @@ export async function repair(
   const integrity =
     givenIntegrity &&
     (await unlessAborted(readIntegrity(givenIntegrity, directory), progressOptions.signal))
-  if (bucket === undefined)
-    return repairFiles(directory, { dryRun, cut }, integrity, undefined, progressOptions)
-  await refuseOtherPrefix(directory, bucket.location)
-  return withObjects(bucket.location, (objects) =>
-    repairFromBucket(bucket.location, { dryRun, cut }, progressOptions, (how) =>
-      repairFiles(directory, how, integrity, objects, progressOptions),
-    ),
-  )
+  if (bucket !== undefined) await refuseOtherPrefix(directory, bucket.location)
+  const report = await withObjects(bucket?.location, (objects) => {
+    const run = (how: RepairRun) => repairFiles(directory, how, integrity, objects, progressOptions)
+    return bucket === undefined
+      ? run({ dryRun, cut })
+      : repairFromBucket(bucket.location, { dryRun, cut }, progressOptions, run)
+  })
+  // The repair has succeeded, so its report must not be lost to an error here.
+  await recordSalvaged(directory, report).catch(() => {})
+  return report
 }
 
 async function repairFiles(

@@ -1,6 +1,6 @@
-// Fills an empty directory with a copy of a store, for a clone or a restore. The copy is staged in a subfolder, so the
-// directory does not become a store until everything has arrived and been verified.
-import { existsSync, lstatSync } from 'node:fs'
+// Fills a directory with a copy of a store, for a clone, a restore or an update. The copy is staged in a subfolder, so it
+// does not become the directory's store until everything has arrived and been verified.
+import { existsSync, lstatSync, statSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
@@ -115,8 +115,14 @@ export async function fillForOpening(
 export async function newStage(directory: string): Promise<string> {
   const stage = join(directory, STAGE)
   await remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, STAGE])
-  // An existing marker is kept, because the directory may still hold the id under which a killed restore took its
-  // lease.
+  await markUnfinished(directory)
+  await mkdir(stage)
+  await syncFolder(directory)
+  return stage
+}
+
+/** An existing marker is kept, because the directory may still hold the id under which a killed restore took its lease. */
+async function markUnfinished(directory: string): Promise<void> {
   if (
     !MARKER_TEXT.test(
       await readFileAtMost(join(directory, MARKER), SMALL_FILE_BYTES)
@@ -127,9 +133,43 @@ export async function newStage(directory: string): Promise<string> {
     await remove(directory, [MARKER])
     await writeFile(join(directory, MARKER), `clone ${pid}\n`, { flag: 'wx', flush: true })
   }
+}
+
+/** Whether a directory's store can be replaced. A folder on which another volume is mounted cannot be removed. */
+export const isReplaceable = (directory: string): boolean =>
+  INSTALLED.every((name) => {
+    const found = lstatSync(join(directory, name), { throwIfNoEntry: false })
+    return found === undefined || found.dev === statSync(directory).dev
+  })
+
+/**
+ * Replaces a directory's store with the copy that `fill` makes, and calls `beforeInstalling` while it has neither. The
+ * caller must hold the lock. A crash leaves the old store, the new one, or a vacant directory.
+ */
+export async function replaceStore<T>(
+  directory: string,
+  fill: (stage: string) => Promise<T>,
+  beforeInstalling: (filled: T) => Promise<void>,
+): Promise<void> {
+  const stage = join(directory, STAGE)
+  await remove(directory, [STAGE])
   await mkdir(stage)
+  const filled = await fill(stage).catch(async (error: unknown) => {
+    await remove(directory, [STAGE]).catch(() => {})
+    throw error
+  })
+  await markUnfinished(directory)
   await syncFolder(directory)
-  return stage
+  await remove(directory, ['MANIFEST'])
+  await syncFolder(directory)
+  await remove(directory, INSTALLED)
+  await beforeInstalling(filled)
+  await install(stage, directory)
+}
+
+/** Removes the copy that a crash has left beside a store, because no purge would reach it. The caller must hold the lock. */
+export async function removeLeftoverStage(directory: string): Promise<void> {
+  if (existsSync(join(directory, STAGE))) await remove(directory, [MARKER, STAGE])
 }
 
 /** Moves a verified copy from its stage into the directory, and removes the marker. */

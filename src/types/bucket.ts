@@ -57,6 +57,12 @@ export interface BucketBackend {
    * Returns all keys that begin with `prefix`, in any order. The prefix may be empty, or end in the middle of a name.
    */
   list(prefix: string): Promise<readonly string[]>
+  /**
+   * Returns the next keys that begin with `prefix` and sort after `after`, in ascending order, such as a thousand of
+   * them. `after` is empty for the first page, and an empty array ends the listing. Without this method, garbage
+   * collection holds the keys of all uploads in memory.
+   */
+  listPage?(prefix: string, after: string): Promise<readonly string[]>
   /** Removes an object. It must succeed if the object does not exist. */
   delete(key: string): Promise<unknown>
 }

@@ -53,10 +53,10 @@ export async function openS3({ prefix }: S3Location): Promise<Backend> {
         if (bytes && bytes.length > extent) throw new TooLarge(extent)
         return bytes
       }),
-    list: (start, call) =>
-      request(call, 'LIST', prefix + start, () =>
-        keysBelow(prefix + start).map((key) => key.slice(prefix.length)),
-      ),
+    async list(start, call, visit) {
+      const keys = await request(call, 'LIST', prefix + start, () => keysBelow(prefix + start))
+      await visit(keys.map((key) => key.slice(prefix.length)))
+    },
     delete: (key, call) =>
       request(call, 'DELETE', prefix + key, () => void objects.delete(prefix + key)),
   }

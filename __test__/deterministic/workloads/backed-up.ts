@@ -41,6 +41,8 @@ const anySettings = () => ({
 export class Service {
   path: string
   prefix: string
+  /** Whether the last start got past `open()`. With a slow bucket, that happens before the prefix has answered. */
+  hasOpened = false
   /** The position of each entity whose append has resolved, or has reached the consumer. */
   readonly confirmed = new Map<string, number>()
   /** The entities whose deletion was uploaded. */
@@ -62,17 +64,31 @@ export class Service {
     return new Service(path, this.prefix, this.#settings)
   }
 
-  /** Returns whether the prefix has accepted it. */
-  async tryStart(): Promise<boolean> {
-    if (this.#running) return true
-    const process = new Process('service', anyClock())
+  #open(process: Process): Promise<Store> {
     const bucket = { ...addressOf(this.prefix), ...this.#settings }
     const options: StoreOptions = { bucket, durability: 'bucket', segmentMaxBytes: 1 << 20 }
     note(
       `start ${this.path.slice(folder.length)} with ${this.prefix}, and a clock that is ${process.skewMs} ms ahead`,
     )
+    return Store.open(this.path, options)
+  }
+
+  async killWhileStarting(): Promise<void> {
+    const process = new Process('service', anyClock())
+    void inside(process, () => this.#open(process)).catch(unlessRefused)
+    await sleep(spread(100, 10_000))
+    note('kill the starting service')
+    process.kill()
+  }
+
+  /** Returns whether the prefix has accepted it. */
+  async tryStart(): Promise<boolean> {
+    if (this.#running) return true
+    const process = new Process('service', anyClock())
+    this.hasOpened = false
     const store = await inside(process, async () => {
-      const store = await Store.open(this.path, options)
+      const store = await this.#open(process)
+      this.hasOpened = true
       await store.upload().catch(async (error: Failure) => {
         // With a slow bucket, the store opens before it has seen that it must wait for a lease.
         if (!error.message?.includes('waits up to')) throw error

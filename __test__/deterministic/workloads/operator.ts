@@ -3,6 +3,7 @@
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Store } from '../../../index.js'
+import { readBucketRecord } from '../../../src/log/bucket-record.js'
 import { commandSettings } from '../../../src/open/bucket/options.js'
 import { storeOptions } from '../../../src/open/options.js'
 import { openForCommand } from '../../../src/open/path.js'
@@ -71,6 +72,24 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
     async 'lose the machine'() {
       await service.killUnderLoad()
       replaceDisk()
+      await service.start()
+    },
+    async 'roll back to the old machine'() {
+      await service.work()
+      await service.stop('close')
+      const old = service.path
+      // A directory that still owes a purge has something to lose.
+      if ((await readBucketRecord(old))?.purge) return
+      const replacement = newPath()
+      service.path = replacement
+      await (chance(0.5) ? service.work() : service.start())
+      if (chance(0.3))
+        await service.run((store) => service.deleteSome(store).then(() => store.compact()))
+      await service.stop()
+      service.path = old
+      if (chance(0.5)) await service.killWhileStarting()
+      if (await service.tryStart()) return
+      if (service.hasOpened) service.path = replacement
       await service.start()
     },
     async 'kill under load'() {

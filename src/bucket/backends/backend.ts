@@ -1,5 +1,5 @@
 // The interface that the S3, folder and module back ends implement. `open.ts` adds the behaviour that they share.
-import type { Extent, ServerTraits } from './bucket.js'
+import type { Extent, PageVisitor, ServerTraits } from './bucket.js'
 import type { Operation } from './retries.js'
 
 /** The context of one call to a back end. */
@@ -20,8 +20,10 @@ export interface Backend {
   put(key: string, body: Uint8Array, call: Call): Promise<void>
   /** A range is never empty. Throws `TooLarge` for an object over the maximum. */
   get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined>
-  /** The keys may come in any order. */
-  list(prefix: string, call: Call, pageKeys?: number): Promise<readonly string[]>
+  /** The keys may come in any order, and more than once. */
+  list(prefix: string, call: Call, visit: PageVisitor, pageKeys?: number): Promise<void>
+  /** See `Bucket.ageOf()`. */
+  ageOf?(key: string, call: Call): Promise<number>
   delete(key: string, call: Call): Promise<void>
   close?(): void
 }

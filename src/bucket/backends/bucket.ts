@@ -14,10 +14,15 @@ export type Extent = ByteRange | number
 /** The maximum size of a lease, a probe, or a response that has no object. */
 export const SMALL_OBJECT_BYTES = 64 * 1024
 
+/** Receives one page of a listing, and returns whether the listing should continue. */
+export type PageVisitor = (keys: readonly string[]) => boolean | Promise<boolean>
+
 /** What a server's responses have shown about it. */
 export interface ServerTraits {
   /** Its clock minus this thread's monotonic one. */
   clockOffset?: number
+  /** Its clock minus this machine's wall clock. */
+  wallClockOffset?: number
   /** Whether it keeps replaced and deleted objects, or may do so. */
   keepsVersions?: boolean
 }
@@ -43,6 +48,13 @@ export interface Bucket {
   get(key: string, extent: Extent, signal?: AbortSignal): Promise<Buffer | undefined>
   /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. Only a probe sets `pageKeys`. */
   list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]>
+  /**
+   * Lists the same keys page by page, so that their number does not affect the memory that is needed. They come in any
+   * order, and some may come twice. `visit` may delete the objects of its page.
+   */
+  scan(prefix: string, visit: PageVisitor, signal?: AbortSignal): Promise<void>
+  /** Resolves with the time since an object was put, by the clock of a folder's file system. Other buckets give undefined. */
+  ageOf(key: string, signal?: AbortSignal): Promise<number | undefined>
   /** A missing object is not an error. */
   delete(key: string, signal?: AbortSignal): Promise<void>
   /** Closes the connections. Running and later calls reject as 'unreachable'. */

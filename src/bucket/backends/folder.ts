@@ -3,10 +3,12 @@
 //
 // An unmounted disk must not be mistaken for an empty bucket. So the first put creates the folder but not its parent,
 // and it is an error if the parent is missing or the folder disappears.
+import type { Dir, Dirent } from 'node:fs'
 import {
   type FileHandle,
   mkdir,
   open,
+  opendir,
   readdir,
   rename,
   rmdir,
@@ -17,12 +19,14 @@ import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
 import { platform, randomBytes } from '../../base/platform.js'
 import type { Backend, Call } from './backend.js'
-import type { Extent } from './bucket.js'
+import type { Extent, PageVisitor } from './bucket.js'
 import { FileCalls } from './file-calls.js'
 import { type Attempt, Refusal, TooLarge } from './retries.js'
 
 /** Files are read, written and synced in pieces, so that a slow disk shows progress. */
 const PIECE_BYTES = 2 * 1024 * 1024
+/** How many entries of a large folder are read at a time. */
+const PAGE_ENTRIES = 1000
 const TEMPORARY_NAME = /^\.tetralog-[\da-f]{16}\.tmp$/
 
 const ACCESS = 'give this user access to the folder'
@@ -74,7 +78,7 @@ export class FolderBackend implements Backend {
   put(key: string, body: Uint8Array, call: Call): Promise<void> {
     return this.#retry(call, async (io) => {
       await this.#createRoot(io)
-      const temporary = join(this.#root, `.tetralog-${randomBytes(8).toString('hex')}.tmp`)
+      const temporary = this.#temporaryPath()
       const folders = this.#foldersOf(key)
       this.#writing.add(temporary)
       try {
@@ -105,22 +109,68 @@ export class FolderBackend implements Backend {
     })
   }
 
-  list(prefix: string, call: Call): Promise<string[]> {
-    return this.#retry(call, async (io) => {
-      const keys: string[] = []
-      const folders = [prefix.slice(0, prefix.lastIndexOf('/') + 1)]
-      for (const folder of folders) {
-        const reading = io(() => readdir(join(this.#root, folder), { withFileTypes: true }))
-        for (const entry of (await reading.catch(ignoring(...ABSENT))) ?? []) {
+  async list(prefix: string, call: Call, visit: PageVisitor): Promise<void> {
+    const folders = [prefix.slice(0, prefix.lastIndexOf('/') + 1)]
+    for (const folder of folders) {
+      for await (const entries of this.#entriesOf(folder, call)) {
+        const keys: string[] = []
+        for (const entry of entries) {
           const key = folder + entry.name
           // Skip lost+found at the top of a disk, which only root may read.
           if (!key.startsWith(prefix) || key === 'lost+found') continue
           if (entry.isDirectory()) folders.push(`${key}/`)
           else if (!TEMPORARY_NAME.test(entry.name)) keys.push(key)
         }
+        if (!(await visit(keys))) return
       }
-      await this.#checkRoot(io)
-      return keys
+    }
+    await this.#retry(call, (io) => this.#checkRoot(io))
+  }
+
+  /** Only the increments can be too many to read at once, which is faster. */
+  async *#entriesOf(folder: string, call: Call): AsyncGenerator<readonly Dirent[]> {
+    const path = join(this.#root, folder)
+    if (folder !== 'increments/') {
+      const read = (io: Io) => io(() => readdir(path, { withFileTypes: true }))
+      yield (await this.#retry(call, (io) => read(io).catch(ignoring(...ABSENT)))) ?? []
+      return
+    }
+    const close = (dir: Dir | undefined) =>
+      this.#calls.run(async () => dir?.close()).catch(() => {})
+    const opened = new Set<Dir>()
+    let current: Dir | undefined
+    const nextPage = async (io: Io) => {
+      // A failed attempt has consumed entries, so the next one must read the folder from its beginning.
+      let dir = current
+      current = undefined
+      dir ??= await io(() => opendir(path, { bufferSize: PAGE_ENTRIES })).catch(ignoring(...ABSENT))
+      if (dir !== undefined) opened.add(dir)
+      return { dir, entries: await io(async () => (dir ? readPage(dir) : [])) }
+    }
+    try {
+      for (;;) {
+        const { dir, entries } = await this.#retry(call, nextPage)
+        current = dir
+        yield entries
+        if (entries.length < PAGE_ENTRIES) return
+      }
+    } finally {
+      for (const dir of opened) await close(dir)
+    }
+  }
+
+  /** Compares the object's time with that of a new file, so that both come from the same clock. */
+  ageOf(key: string, call: Call): Promise<number> {
+    return this.#retry(call, async (io) => {
+      // Opening a file makes a network file system refresh its cached times.
+      const timeOf = (path: string, flags: string) =>
+        this.#withFile(io, path, flags, async (file) => (await io(() => file.stat())).mtimeMs)
+      const temporary = this.#temporaryPath()
+      const present = await timeOf(temporary, 'wx').finally(() =>
+        this.#calls.run(() => unlink(temporary)).catch(() => {}),
+      )
+      const putAt = await timeOf(join(this.#root, key), 'r').catch(ignoring(...ABSENT))
+      return present - (putAt ?? present)
     })
   }
 
@@ -159,6 +209,10 @@ export class FolderBackend implements Backend {
       progress(++done)
       return result
     }
+  }
+
+  #temporaryPath(): string {
+    return join(this.#root, `.tetralog-${randomBytes(8).toString('hex')}.tmp`)
   }
 
   /** Returns the folders between the root and an object, outermost first. */
@@ -237,6 +291,16 @@ export class FolderBackend implements Backend {
       await this.#calls.run(() => file.close())
     }
   }
+}
+
+async function readPage(dir: Dir): Promise<Dirent[]> {
+  const entries: Dirent[] = []
+  while (entries.length < PAGE_ENTRIES) {
+    const entry = await dir.read()
+    if (entry === null) break
+    entries.push(entry)
+  }
+  return entries
 }
 
 async function writeAll(io: Io, file: FileHandle, body: Uint8Array): Promise<void> {

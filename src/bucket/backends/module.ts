@@ -8,7 +8,7 @@ import { TIMEOUTS } from '../../base/timeouts.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { BucketBackend } from '../../types/index.js'
 import type { Backend, Call } from './backend.js'
-import type { Extent } from './bucket.js'
+import type { Extent, PageVisitor } from './bucket.js'
 import { Refusal, TooLarge } from './retries.js'
 
 const METHODS = ['put', 'get', 'list', 'delete'] as const
@@ -77,13 +77,29 @@ class ModuleBackend implements Backend {
     return Buffer.from(bytes)
   }
 
-  async list(prefix: string, call: Call): Promise<readonly string[]> {
-    const keys = await invoke(call, assumedBytes(prefix), () => this.#backend.list(prefix))
-    const isMatch = (key: unknown): boolean => typeof key === 'string' && key.startsWith(prefix)
-    if (Array.isArray(keys) && keys.every(isMatch)) return keys
-    throw new Refusal(
-      "the module's list() must resolve with an array of whole keys that begin with the prefix",
-    )
+  async list(prefix: string, call: Call, visit: PageVisitor): Promise<void> {
+    const backend = this.#backend
+    const keysFrom = async (method: string, read: () => Promise<unknown>): Promise<string[]> => {
+      const keys = await invoke(call, assumedBytes(prefix), read)
+      const isMatch = (key: unknown): boolean => typeof key === 'string' && key.startsWith(prefix)
+      if (Array.isArray(keys) && keys.every(isMatch)) return keys
+      throw new Refusal(
+        `the module's ${method}() must resolve with an array of whole keys that begin with the prefix`,
+      )
+    }
+    const { listPage } = backend
+    // Only increments can be so many that pages are worth the extra request at their end.
+    if (typeof listPage !== 'function' || !prefix.startsWith('increments/'))
+      return void (await visit(await keysFrom('list', () => backend.list(prefix))))
+    for (let after = ''; ; ) {
+      const keys = await keysFrom('listPage', () => listPage.call(backend, prefix, after))
+      const last = keys.at(-1)
+      if (last === undefined) return
+      if (Buffer.compare(Buffer.from(last), Buffer.from(after)) <= 0)
+        throw new Refusal("the module's listPage() must resolve with the keys that follow 'after'")
+      if (!(await visit(keys))) return
+      after = last
+    }
   }
 
   async delete(key: string, call: Call): Promise<void> {

@@ -5,10 +5,13 @@ import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { printable } from '../../base/printable.js'
 import type { BucketLocation } from '../location.js'
 import type { Backend, Call } from './backend.js'
-import type { Bucket, Extent } from './bucket.js'
+import type { Bucket, Extent, PageVisitor } from './bucket.js'
 import { FolderBackend } from './folder.js'
 import { loadModule } from './module.js'
 import { Refusal, TooLarge, withRetries } from './retries.js'
+
+/** The limit on the keys of a listing that is held in memory as a whole. */
+const MAX_KEYS_BYTES = 1024 * 1024 * 1024
 
 /** Opens a bucket without making a request. Its calls give up after `silenceMs` without progress. */
 export async function openBucket(location: BucketLocation, silenceMs = 10_000): Promise<Bucket> {
@@ -89,14 +92,51 @@ class RetryingBucket implements Bucket {
     })
   }
 
-  list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]> {
+  async list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]> {
+    const all = new Set<string>()
+    let bytes = 0
+    const add = (keys: readonly string[]): boolean => {
+      for (const key of keys) {
+        all.add(key)
+        bytes += key.length
+      }
+      if (bytes <= MAX_KEYS_BYTES) return true
+      throw new Refusal(
+        `the listing has not ended after ${all.size} keys: give the store a prefix of its own`,
+      )
+    }
+    await this.#list(prefix, add, signal, pageKeys)
+    return sortedBytewise([...all])
+  }
+
+  async scan(prefix: string, visit: PageVisitor, signal?: AbortSignal): Promise<void> {
+    // The visitor's errors are passed on unchanged, because they are not failures of the listing.
+    const errors: unknown[] = []
+    const visitOrStop = async (keys: readonly string[]): Promise<boolean> => {
+      try {
+        return await visit(keys)
+      } catch (error) {
+        errors.push(error)
+        return false
+      }
+    }
+    await this.#list(prefix, visitOrStop, signal)
+    if (errors.length > 0) throw errors[0]
+  }
+
+  #list(prefix: string, visit: PageVisitor, signal?: AbortSignal, pageKeys?: number) {
     return this.#run(prefix === '' ? 'list' : `list '${prefix}' in`, signal, async (call) => {
       // A prefix is valid if it can be extended to a valid key.
       checked(`${prefix}x`)
-      const keys = await this.#backend.list(prefix, call, pageKeys)
       // The filter drops the empty objects that S3 consoles create to represent folders.
-      return sortedBytewise([...new Set(keys)].filter(isKey))
+      await this.#backend.list(prefix, call, (keys) => visit(keys.filter(isKey)), pageKeys)
     })
+  }
+
+  ageOf(key: string, signal?: AbortSignal): Promise<number | undefined> {
+    return this.#run(`read the age of '${key}' from`, signal, async (call) =>
+      this.#backend.ageOf?.(checked(key), call),
+    )
   }
 
   delete(key: string, signal?: AbortSignal): Promise<void> {

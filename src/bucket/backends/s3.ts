@@ -1,10 +1,16 @@
 // A bucket on S3 or a compatible server. It uses four requests: PutObject, GetObject, ListObjects and DeleteObject.
 import { createHash } from 'node:crypto'
 import aws4 from 'aws4'
-import { now, setImmediate } from '../../base/platform.js'
+import { dateNow, now, setImmediate } from '../../base/platform.js'
 import type { S3Location } from '../location.js'
 import type { Backend, Call } from './backend.js'
-import { type ByteRange, type Extent, type ServerTraits, SMALL_OBJECT_BYTES } from './bucket.js'
+import {
+  type ByteRange,
+  type Extent,
+  type PageVisitor,
+  type ServerTraits,
+  SMALL_OBJECT_BYTES,
+} from './bucket.js'
 import { HttpClient, type HttpResponse } from './http.js'
 import { Refusal } from './retries.js'
 import { type CredentialSource, credentialSourceOf } from './s3-credentials.js'
@@ -25,7 +31,6 @@ const PROMPT_MS = 2000
 const MAX_PAGE_BYTES = 16 * 1024 * 1024
 /** A long history has millions of increments. */
 const MAX_PAGES = 100_000
-const MAX_KEYS_BYTES = 1024 * 1024 * 1024
 
 export async function openS3(location: S3Location): Promise<Backend> {
   return new S3Backend(location, await credentialSourceOf(location))
@@ -115,14 +120,12 @@ class S3Backend implements Backend {
     })
   }
 
-  async list(prefix: string, call: Call, pageKeys?: number): Promise<string[]> {
+  async list(prefix: string, call: Call, visit: PageVisitor, pageKeys?: number): Promise<void> {
     const whole = this.#location.prefix + prefix
     const query = `prefix=${escaped(whole)}${pageKeys ? `&max-keys=${pageKeys}` : ''}`
     const first = `${this.#root || '/'}?list-type=2&${query}`
-    const keys: string[] = []
-    const paths = new Set<string>()
-    let bytes = 0
-    for (let path = first; ; ) {
+    let earlier: string | undefined
+    for (let [path, pages] = [first, 1]; ; pages++) {
       const request = {
         method: 'GET',
         path,
@@ -131,23 +134,21 @@ class S3Backend implements Backend {
         read: listPageOf,
       }
       const page: ListPage = await this.#send(call, request)
-      for (const key of page.keys) {
-        if (!key.startsWith(whole)) throw new Refusal(`the listing has other keys: ${NOT_S3}`)
-        bytes += key.length
-        keys.push(key.slice(this.#location.prefix.length))
-      }
-      if (!page.isTruncated) return keys
+      if (page.keys.some((key) => !key.startsWith(whole)))
+        throw new Refusal(`the listing has other keys: ${NOT_S3}`)
+      const keys = page.keys.map((key) => key.slice(this.#location.prefix.length))
+      if (!(await visit(keys)) || !page.isTruncated) return
       // A server without continuation tokens is asked for the rest with version 1 of the request.
       path = page.next
         ? `${first}&continuation-token=${escaped(page.next)}`
         : `${this.#root || '/'}?${query}&marker=${escaped(page.keys.at(-1) ?? '')}`
-      if (paths.has(path))
+      if (path === earlier)
         throw new Refusal(`the listing is incomplete, and repeats its pages: ${NOT_S3}`)
-      paths.add(path)
-      bytes += path.length
-      if (paths.size >= MAX_PAGES || bytes > MAX_KEYS_BYTES)
+      // Brent's algorithm finds a cycle of any length while it remembers only one page.
+      if (Number.isInteger(Math.log2(pages))) earlier = path
+      if (pages >= MAX_PAGES)
         throw new Refusal(
-          `the listing has not ended after ${keys.length} keys on ${paths.size} pages: give the store a prefix of its own`,
+          `the listing has not ended after ${pages} pages: give the store a prefix of its own`,
         )
     }
   }
@@ -174,7 +175,7 @@ class S3Backend implements Backend {
     // The date is rounded down to a second, and that of a response from a cache is old.
     const date = Date.parse(headers.date ?? '') + 1000
     if (date > 0 && tookMs < PROMPT_MS && headers.age === undefined)
-      this.server.clockOffset = date - now()
+      Object.assign(this.server, { clockOffset: date - now(), wallClockOffset: date - dateNow() })
     const hasVersion = method === 'PUT' && (headers['x-amz-version-id'] ?? 'null') !== 'null'
     // R2 gives each object a version id, but has no versioning. Google keeps deleted objects without saying so.
     const isVersioned = hasVersion && !this.#host.endsWith('.r2.cloudflarestorage.com')
@@ -194,9 +195,11 @@ class S3Backend implements Backend {
         { service: 's3', region, host: this.#host, method, path, headers: { ...request.headers } },
         { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
       )
-      const sentAt = now()
+      const [sentAt, sentOn] = [now(), dateNow()]
       const response = await this.#client.send({ method, path, headers, body, extent }, attempt)
-      if (response.status < 300) this.#learnFrom(response, method, now() - sentAt)
+      // Only the wall clock shows that the machine was suspended while the response was under way.
+      const tookMs = Math.max(now() - sentAt, dateNow() - sentOn)
+      if (response.status < 300) this.#learnFrom(response, method, tookMs)
       if (response.status < 300 || request.accepts?.(response)) return request.read(response)
       const secrets = [secretAccessKey, sessionToken]
       const isPathStyle = endpoint !== undefined && !isVirtual

@@ -174,12 +174,8 @@ async function hide(
     reportLosses(context, deleted, dryRun)
     return deleted
   }
-  const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> => {
-    const inOrder = () => order.run(work, { signal })
-    return context.durability.level === 'default'
-      ? context.durability.afterDeletion(inOrder)
-      : inOrder()
-  }
+  const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> =>
+    context.durability.afterChange(() => order.run(work, { signal }))
   try {
     if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
     if (archive === undefined) return await run(async (slot) => remove(await positionOf(slot)))
@@ -261,12 +257,12 @@ function refuseOlderNodes({ cluster }: DeletionContext): void {
 
 /** Reverses a deletion or redaction. */
 export async function undeleteEvents(
-  { path, order, writer }: StoreContext,
+  { path, order, writer, durability }: StoreContext,
   id: unknown,
 ): Promise<Deleted> {
   const bytes = uuidBytes(id)
   return traced(channels.deletion, { path, kind: 'undelete' }, () =>
-    order.run(() => writer.call(UNDELETE, bytes)),
+    durability.afterChange(() => order.run(() => writer.call(UNDELETE, bytes))),
   )
 }
 

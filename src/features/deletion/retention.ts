@@ -1,6 +1,7 @@
 // Implements `store.retention`: stores the rules, and schedules their runs. The engine finds the events that a rule
 // expires.
 
+import { isDeepStrictEqual } from 'node:util'
 import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, Task, type TaskStatus } from '../../base/loop/task.js'
@@ -46,7 +47,27 @@ export interface ExpiryGuard {
 }
 
 export function retentionOf(context: StoreContext): Retention {
-  const { session, state, writer, order, ownProjections } = context
+  const { session, state, writer, order, ownProjections, durability } = context
+  /** Programs set their rules at every start, so only a rule that has changed waits for the bucket. */
+  function change<T>(name: string, call: () => Promise<T>): Promise<T> {
+    if (durability.level !== 'default') return order.run(call)
+    // A rule that cannot be read equals no other, and so counts as changed.
+    const read = () =>
+      ruleRecords(session, state)
+        .get(name)
+        .catch(() => Symbol())
+    let hasChanged = true
+    const compared = async (): Promise<T> => {
+      const before = await read()
+      const result = await call()
+      hasChanged = !isDeepStrictEqual(before, await read())
+      return result
+    }
+    return durability.afterChange(
+      () => order.run(compared),
+      () => hasChanged,
+    )
+  }
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
     const match = session.personal?.forWriter(named.match, 'rule.match', 'a retention rule')
@@ -62,7 +83,9 @@ export function retentionOf(context: StoreContext): Retention {
     }
     // The rule must take into account projections that are still starting.
     const begun = Promise.allSettled([...ownProjections].map(({ begun }) => begun))
-    const result = await order.run(() => begun.then(() => writer.call(SET_RULE, checked)))
+    const result = await change(checked.name, () =>
+      begun.then(() => writer.call(SET_RULE, checked)),
+    )
     // The rule is set by now, so a failure of this check, as when the store has closed, must not fail the call.
     await warnOfTimers(context, checked).catch(() => {})
     return result
@@ -72,7 +95,7 @@ export function retentionOf(context: StoreContext): Retention {
     list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
     async delete(name) {
       const checked = ruleName(name, 'name')
-      return order.run(() => writer.call(DELETE_RULE, checked))
+      return change(checked, () => writer.call(DELETE_RULE, checked))
     },
   }
 }

@@ -36,11 +36,14 @@ export async function erasedAmong(
 
 export class VaultGate {
   readonly #session: StoreContext['session']
+  readonly #durability: StoreContext['durability'] | undefined
   readonly #vault: Vault
   readonly #binding: VaultBinding
 
   constructor(store: StoreContext, vault: Vault) {
     this.#session = store.session
+    // A writer in this thread uploads the vault first by itself.
+    this.#durability = store.writer.isOverRpc ? store.durability : undefined
     this.#vault = vault
     this.#binding = new VaultBinding(store, vault)
   }
@@ -122,6 +125,8 @@ export class VaultGate {
    */
   async relyOn(position: number): Promise<() => void> {
     const refuseRestoredStore = this.#session.guardLog()
+    // The store's bucket must never get ahead of the vault's, or the two backups could not be restored together.
+    if (this.#durability?.level === 'default') await inVault(this.#durability.confirmKeys())
     await this.#binding.establish()
     await this.#binding.advance(position)
     return refuseRestoredStore

@@ -31,12 +31,13 @@ import { removalMark } from '../../log/removal-mark.js'
 import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/upload.js'
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
+import { removeLeftoverStage } from '../staging.js'
 import { claimOf } from './claim.js'
 import { type BucketSettings, settingsIn } from './options.js'
 import type { UploadSettings } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-/** Starts the backup of a store that was opened for writing. Closes the store if that fails. */
+/** Starts the backup of a store that was opened for writing, and then its retention rules. Closes the store if that fails. */
 export async function beginBackup(
   context: EmbeddedContext,
   settings: BucketSettings | undefined,
@@ -44,8 +45,11 @@ export async function beginBackup(
 ): Promise<void> {
   const directory = context.directory as string
   try {
+    await removeLeftoverStage(directory)
     if (settings !== undefined) context.bucket = await ThreadBackup.start(context, settings, signal)
     else if (existsSync(join(directory, BUCKET_FILE))) await warnWithoutBucket(directory)
+    // The rules come last, so that they change nothing in a directory that is about to be refused or brought up to date.
+    context.retention.begin()
   } catch (error) {
     await closeStore(context).catch(() => {})
     throw error
@@ -214,7 +218,7 @@ class ThreadBackup implements BucketBackup {
       })
     // A conflict still blocks writes, so it stays the problem.
     const problem = isBucketConflict(this.#status.problem) ? this.#status.problem : failure
-    this.#report({ ...this.#status, isBehind: true, isHindered: true, problem })
+    this.#report({ ...this.#status, isBehind: true, isBlocked: true, problem })
   }
 
   stats(): UploadStats {
@@ -310,6 +314,8 @@ class ThreadBackup implements BucketBackup {
           this.#isPurged ? this.#write({ purge: false, isRoutine: undefined }) : undefined,
         )
         .catch(() => {})
+    if (this.#isStarted && this.#record.salvaged && status.hasHeld && !status.isBehind)
+      this.#recording.run(() => this.#write({ salvaged: undefined })).catch(() => {})
     const { label: url } = this.#location
     if (this.#isStarted && status.hasHeld && (this.#record.isPending || this.#record.url !== url))
       this.#recording.run(() => this.#write(acceptedBy(url, this.#record))).catch(() => {})
@@ -320,7 +326,7 @@ class ThreadBackup implements BucketBackup {
     if (problem !== undefined)
       warn(
         'TETRALOG_BUCKET',
-        `The backup ${status.isBehind && status.isHindered ? 'is falling behind' : 'has a problem'}. ${problem.message}`,
+        `The backup ${status.isBehind && status.isBlocked ? 'is falling behind' : 'has a problem'}. ${problem.message}`,
       )
   }
 

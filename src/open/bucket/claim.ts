@@ -29,6 +29,7 @@ export async function claimOf(
     holder: await leaseHolderOf(path),
     recorded,
     origin: recorded === url ? record?.origin : undefined,
+    salvaged: Array.isArray(record?.salvaged) ? record.salvaged : undefined,
     isRestored: recorded === undefined && existsSync(join(path, RESTORED_FILE)),
   }
 }

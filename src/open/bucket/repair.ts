@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
 import type { Selection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import { BUCKET_FILE, hasColdSegments, readBucketRecord } from '../../log/bucket-record.js'
+import {
+  BUCKET_FILE,
+  hasColdSegments,
+  readBucketRecord,
+  writeBucketRecord,
+} from '../../log/bucket-record.js'
 import type { SegmentCopies } from '../../native/binding.js'
 import type { ProgressOptions } from '../../native/progress.js'
 import type { RepairReport, RepairStep } from '../../types/index.js'
@@ -38,6 +43,21 @@ export async function refuseOtherPrefix(
     'diverged',
     `The store has cold segments, so a repair needs the bucket with which it was last opened, which ${record?.url ? `is ${record.url}` : 'is not known'}. If its objects are in ${label} now, write {"url":"${label}"} to its file ${BUCKET_FILE}.`,
   )
+}
+
+/**
+ * Records in which segments a repair has given up events, which their names no longer show after a compaction. Without
+ * this record, the prefix may refuse the store although it has lost the same events.
+ */
+export async function recordSalvaged(
+  directory: string,
+  { dryRun, steps }: RepairReport,
+): Promise<void> {
+  const added = steps.filter(({ action }) => action === 'salvage').map(({ segment }) => segment)
+  const record = dryRun || added.length === 0 ? undefined : await readBucketRecord(directory)
+  if (!record?.url) return
+  const salvaged = [...new Set([...(record.salvaged ?? []), ...added])]
+  await writeBucketRecord(directory, { ...record, salvaged })
 }
 
 /** `run` plans or applies a repair of the local files. The bucket is used only if that repair would lose data. */

@@ -169,7 +169,7 @@ export async function withThread<T>(
 }
 
 /** One restore, with its thread and its progress. */
-class RestoreJob {
+export class RestoreJob {
   readonly worker: BucketWorker
   readonly #label: string
   readonly #onProgress: RestoreControls['onProgress']

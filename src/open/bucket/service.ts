@@ -2,7 +2,7 @@
 import { bucketError, closed, isBucketConflict } from '../../base/errors.js'
 import { Link, type Port } from '../../base/loop/link.js'
 import { now, wait } from '../../base/platform.js'
-import type { Claim } from '../../bucket/admission.js'
+import { Admission, type Claim } from '../../bucket/admission.js'
 import type { Bucket } from '../../bucket/backends/bucket.js'
 import { endFileCalls } from '../../bucket/backends/file-calls.js'
 import { openBucket } from '../../bucket/backends/open.js'
@@ -12,7 +12,7 @@ import { Download, type Selection } from '../../bucket/download.js'
 import type { RestoredPoint } from '../../bucket/format.js'
 import { History } from '../../bucket/history.js'
 import { leaseAfter, randomId } from '../../bucket/keys.js'
-import { awaitFreeLease, type Holder, Lease } from '../../bucket/lease.js'
+import { awaitFreeLease, greatestLease, type Holder, Lease } from '../../bucket/lease.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import {
   type AsOf,
@@ -58,7 +58,10 @@ export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
   readonly vaultChannel: string | undefined
 }
 
-interface Takeover extends Claim, Pick<UploadSettings, 'key' | 'store'> {
+/** The claim of a store that is open for reading. */
+interface ReaderClaim extends Claim, Pick<UploadSettings, 'key' | 'store'> {}
+
+interface Takeover extends ReaderClaim {
   readonly dryRun: boolean
 }
 
@@ -90,6 +93,10 @@ export class BucketService {
     const hooks: UploaderHooks = {
       report: (status) => link.notify('report', status),
       warn: this.#warn,
+      // The directory is probably outdated, and a single write would keep it from being brought up to date.
+      onOtherWriter: () => {
+        mustWait = true
+      },
       onWait: (reason, mayBeOwn) => {
         mustWait ||= !mayBeOwn
         this.#warn(reason.message)
@@ -174,6 +181,29 @@ export class BucketService {
     // If the lease is lost during the restore, opening the store detects that.
     void this.#lease.keep(TIMES, signal, () => {})
     return this.#lease.id
+  }
+
+  /** Takes the lease like `takeLease()`, but only for a directory that is outdated. Otherwise it returns undefined. */
+  async takeLeaseIfOutdated({ key, store, ...claim }: ReaderClaim): Promise<string | undefined> {
+    const history = await this.#history()
+    const engine = this.#attach(key)
+    const isOutdated = async (): Promise<boolean> => {
+      const lease = await greatestLease(history.bucket, history.signal)
+      const admission = await Admission.read(history, claim, lease)
+      const moment = await Moment.of(engine, store)
+      moment.release()
+      return admission.isOutdated(moment)
+    }
+    try {
+      if (!(await isOutdated())) return undefined
+      const lease = await this.takeLease(claim.holder)
+      // A takeover may have changed the history while this waited for the lease.
+      if (await isOutdated()) return lease
+      await this.close(true)
+      return undefined
+    } finally {
+      engine.detach()
+    }
   }
 
   async takeOver({ key, store, dryRun, ...claim }: Takeover): Promise<string[]> {
@@ -263,7 +293,7 @@ export class BucketService {
     if (asOf === undefined) await awaitWholeHistory(await this.#history(), TIMES)
     return this.#transfer(asOf, async (plan) => {
       const reached = await run(plan)
-      if (plan.isBeforeDoubt)
+      if (plan.endsBeforeAmbiguousPoint)
         this.#warn(
           `The restore ends at position ${reached.point.log.events - 1}. The next points were made with a clock that was behind, so they may be later than asOf. Pass a position to get one of them.`,
         )

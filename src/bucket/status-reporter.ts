@@ -5,10 +5,10 @@ import type { UploadStatus } from './status.js'
 
 export type Work = 'round' | 'manifest' | 'lease' | 'garbage' | 'loss'
 
-type Progress = Omit<UploadStatus, 'problem' | 'isHindered'>
-type Report = (status: UploadStatus, hindrance: ErrorData | undefined) => void
+type Progress = Omit<UploadStatus, 'problem' | 'isBlocked'>
+type Report = (status: UploadStatus, blockingProblem: ErrorData | undefined) => void
 
-export class Standing {
+export class StatusReporter {
   readonly #problems = new Map<Work, ErrorData>()
   readonly #report: Report
   #progress: Progress
@@ -23,7 +23,7 @@ export class Standing {
   }
 
   /** The problem that keeps uploads or offloading from working. */
-  get hindrance(): ErrorData | undefined {
+  get blockingProblem(): ErrorData | undefined {
     return [...this.#problems].find(([task]) => task !== 'garbage' && task !== 'loss')?.[1]
   }
 
@@ -32,10 +32,13 @@ export class Standing {
   }
 
   update(change: Partial<Progress> = {}): void {
-    const { hindrance } = this
-    const problem = hindrance ?? this.#problems.get('loss') ?? this.#problems.get('garbage')
+    const { blockingProblem } = this
+    const problem = blockingProblem ?? this.#problems.get('loss') ?? this.#problems.get('garbage')
     this.#progress = { ...this.#progress, ...change }
-    this.#report({ ...this.#progress, problem, isHindered: hindrance !== undefined }, hindrance)
+    this.#report(
+      { ...this.#progress, problem, isBlocked: blockingProblem !== undefined },
+      blockingProblem,
+    )
   }
 
   succeeded(task: Work): void {
@@ -49,13 +52,13 @@ export class Standing {
     this.update()
   }
 
-  /** `position` is that of the newest event in the bucket. */
+  /** Notes that a tenure has begun. `position` is the position of the newest event in the bucket. */
   tookLease(position: number): void {
     this.#problems.clear()
     this.update({ position, hasHeld: true })
   }
 
-  /** The outcome of the round reports this. */
+  /** Notes that everything uploaded so far is confirmed. That is reported later, together with the outcome of the round. */
   confirmedLease(): void {
     this.#progress = { ...this.#progress, confirmed: this.#progress.position }
   }

@@ -1,0 +1,131 @@
+// Brings an outdated directory up to date from its bucket, as when a deployment is rolled back to the previous machine.
+// bucket/admission.ts decides whether a directory is outdated, which means that it has nothing to lose.
+import { resolve } from 'node:path'
+import { bucketReason, fromNative, fromSystem, hasCode } from '../../base/errors.js'
+import { now, wait } from '../../base/platform.js'
+import { warn } from '../../base/warnings.js'
+import {
+  type BucketRecord,
+  coldSegmentsIn,
+  readBucketRecord,
+  writeBucketRecord,
+} from '../../log/bucket-record.js'
+import { closeStore } from '../../log/close.js'
+import { lockDirectory } from '../../native/binding.js'
+import { openDirectory } from '../embedded.js'
+import { type OpenOptions, settings } from '../options.js'
+import { announceOpening, readDiscoveryFile } from '../shared/discovery-file.js'
+import { isReplaceable, isVacant, replaceStore } from '../staging.js'
+import { claimOf } from './claim.js'
+import type { BucketSettings } from './options.js'
+import { type RestoreJob, withThread } from './restore.js'
+
+const LOCK_POLL_MS = 50
+
+interface UpdateOptions extends OpenOptions {
+  readonly bucket: BucketSettings
+}
+
+/** Calls `open`. If the prefix refuses the directory only because it is outdated, updates it and calls `open` again. */
+export async function updatingIfOutdated<T>(
+  path: string,
+  options: OpenOptions,
+  open: () => Promise<T>,
+): Promise<T> {
+  const { bucket, readOnly, node } = options
+  if (bucket === undefined || readOnly || node !== undefined) return open()
+  const directory = resolve(path)
+  // The opening itself says what is wrong with a directory that cannot be read.
+  const before = await readBucketRecord(directory).catch(() => undefined)
+  try {
+    return await open()
+  } catch (refusal) {
+    if (bucketReason(refusal) !== 'diverged' || before?.url !== bucket.location.label) throw refusal
+    const isUpdated = await lockAndUpdate(directory, { ...options, bucket }, before).catch(
+      (error: unknown) => Promise.reject(fromSystem(directory, error)),
+    )
+    if (!isUpdated) throw refusal
+    return open()
+  }
+}
+
+/** Returns whether the directory has been updated. Processes that share it are all refused, and one does the work. */
+async function lockAndUpdate(
+  directory: string,
+  options: UpdateOptions,
+  before: BucketRecord,
+): Promise<boolean> {
+  const { signal, shared, lockTimeoutMs = shared ? Number.POSITIVE_INFINITY : 0 } = options
+  const hasChanged = async (): Promise<boolean> =>
+    (await isVacant(directory)) ||
+    (await readBucketRecord(directory))?.origin?.lease !== before.origin?.lease
+  for (const deadline = now() + lockTimeoutMs; ; await wait(LOCK_POLL_MS)) {
+    signal?.throwIfAborted()
+    const lock = await lockDirectory(directory).catch((thrown: unknown) => {
+      const error = fromNative(thrown)
+      return hasCode(error, 'ERR_LOCKED') ? (error as { pid?: number }) : Promise.reject(error)
+    })
+    if ('release' in lock) {
+      try {
+        return (await hasChanged()) || (await update(directory, options))
+      } finally {
+        lock.release()
+      }
+    }
+    // A writer that has finished opening keeps the lock. It has either updated the directory, or has no bucket.
+    const writer = await readDiscoveryFile(directory)
+    const isTaken = writer !== undefined && !writer.isOpening && writer.pid === lock.pid
+    if (await hasChanged()) return true
+    if (isTaken || now() >= deadline) return false
+  }
+}
+
+async function update(directory: string, options: UpdateOptions): Promise<boolean> {
+  const { bucket, integrity, shared } = options
+  const record = await readBucketRecord(directory)
+  // A pending purge is something to lose: the bucket would bring back the data that a compaction has removed here.
+  if (record === undefined || record.purge || !isReplaceable(directory)) return false
+  if (shared) await announceOpening(directory)
+  return withThread(bucket.location, options, async (job) => {
+    const lease = await takeLeaseIfOutdated(job, directory, options, record)
+    if (lease === undefined) return false
+    const download = async (stage: string) => {
+      const { span } = await job.download(stage, { asOf: undefined, keepsCold: true }, integrity)
+      // Segments that have become cold since are about to leave this disk, so their objects must be intact.
+      await job.worker.link.call('checkCold', await coldSegmentsIn(directory))
+      return span
+    }
+    await replaceStore(directory, download, (span) =>
+      writeBucketRecord(directory, { ...record, origin: { ...span, lease } }),
+    )
+    warn(
+      'TETRALOG_BUCKET',
+      `Another directory has continued the store in ${bucket.location.label}, so ${directory} was brought up to date from there. It had nothing that the bucket lacks.`,
+    )
+    return true
+  })
+}
+
+async function takeLeaseIfOutdated(
+  { worker, signal }: RestoreJob,
+  directory: string,
+  { bucket, integrity }: UpdateOptions,
+  record: BucketRecord,
+): Promise<string | undefined> {
+  const claim = await claimOf(directory, record, bucket.location.label)
+  const reading = {
+    ...settings({ readOnly: true }),
+    bucket,
+    integrity,
+    signal,
+    onProgress: undefined,
+  }
+  const own = await openDirectory(directory, reading)
+  try {
+    const { id: store, isNode } = own.info
+    const reader = { ...claim, isNode, isCommand: false, key: own.addon.key(), store }
+    return await worker.link.call('takeLeaseIfOutdated', reader)
+  } finally {
+    await closeStore(own)
+  }
+}
