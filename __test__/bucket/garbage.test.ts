@@ -3,15 +3,17 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { incrementKey } from '../../src/bucket/keys.js'
-import { run } from '../helpers/programs.js'
+import { run } from '../helpers/child.js'
+import { SCALE } from '../helpers/seeded.js'
 import { FolderBucket } from './backups.js'
 import { bucketAt, failsAs, IN_MEMORY, moduleWith } from './buckets.js'
 
+const INCREMENTS = 1_000_000 * SCALE
 const LEASE = '0000000001-0123456789abcdef'
 
-test('ten million increments are collected within a heap of 32 MiB', {
+test('a million increments are collected within a heap that could not hold their keys', {
   tags: 'slow',
-  timeout: 240_000,
+  timeout: 240_000 * SCALE,
 }, async () => {
   // Deleting them all would take minutes, so the history still needs all but the first 3,000.
   const backend = moduleWith(`
@@ -22,7 +24,7 @@ test('ten million increments are collected within a heap of 32 MiB', {
       list: async (prefix) => (prefix.startsWith('increments/') ? Promise.reject({ retryable: false }) : []),
       async listPage(_, after) {
         const keys = []
-        for (let nth = Number(after.slice(-12)) + 1; nth <= 1e7 && keys.length < 1000; nth++)
+        for (let nth = Number(after.slice(-12)) + 1; nth <= ${INCREMENTS} && keys.length < 1000; nth++)
           keys.push('increments/${LEASE}-' + String(nth).padStart(12, '0'))
         counts.listed += keys.length
         return keys
@@ -45,9 +47,14 @@ test('ten million increments are collected within a heap of 32 MiB', {
     await collector.delete(await findGarbage(history, newest, 0))
     collector.stop()
     console.log(JSON.stringify((await import(pathToFileURL(process.argv[1]))).counts))`
-  const { code, stdout, stderr } = await run(program, [backend], ['--max-old-space-size=32'])
+  const { code, stdout, stderr } = await run(
+    program,
+    [backend],
+    ['--max-old-space-size=32'],
+    200_000 * SCALE,
+  )
   expect([code, stderr]).toEqual([0, ''])
-  expect(JSON.parse(stdout)).toEqual({ listed: 1e7, deleted: 3000, greatest: 3000 })
+  expect(JSON.parse(stdout)).toEqual({ listed: INCREMENTS, deleted: 3000, greatest: 3000 })
 })
 
 test('a folder lists its increments by page, while they are deleted', {

@@ -1,5 +1,6 @@
 // Replaces binding.mjs: the real engine, with its calls under the scheduler.
 import type {
+  NativeLock,
   NativeNode,
   NativeOpenOptions,
   NativeStatePage,
@@ -268,16 +269,25 @@ const replying =
     readers.get(id)?.jobs.settle()
   }
 
+/** A killed process gives up its lock. */
+function lockDirectory(path: string): Promise<unknown> {
+  const process = sim.current
+  const onValue = (lock: unknown): void => process.onKill(() => (lock as NativeLock).release())
+  const job = addon.lockDirectory(path) as unknown as Job
+  return engine().jobs.add('lockDirectory', job, { before: awaitKilled, onValue })
+}
+
 /** A workload changes this to restart the machine. */
 export const boot = { number: 0 }
 
 const ofBuckets = {
   ...Object.fromEntries(
-    (['restoreRange', 'finishRestore', 'lockDirectory', 'repair'] as const).map((name) => [
+    (['restoreRange', 'finishRestore', 'repair'] as const).map((name) => [
       name,
       scheduled(name, addon[name] as Method),
     ]),
   ),
+  lockDirectory,
   NativeObjects,
   serveObjects,
   answerRequest: replying(addon.answerRequest),
