@@ -222,7 +222,7 @@ export class Admission {
     ].filter((one) => one !== undefined)
   }
 
-  /** A command is often run on a copy, or with a variable that was set for the service. */
+  /** A command may use only the prefix that its directory writes, because it is often run on a copy, or with the service's variables. */
   #commandChangesPrefix(isEmpty: boolean): Objection | undefined {
     const { isCommand, holder, recorded = this.#label } = this.#claim
     if (!isCommand) return undefined
@@ -246,7 +246,7 @@ export class Admission {
   async #lacksBackedUpData(point: Point, moment: Moment): Promise<Objection | undefined> {
     let lack: Awaited<ReturnType<Moment['lacks']>> | 'values' = await moment.lacks(point)
     if (lack === 'lost' && (await this.#hasLostTheSame(moment))) lack = undefined
-    // State logs are dated by this machine's clock.
+    // State logs are dated by this machine's clock, so the point's time is converted from the server's.
     const at = point.at + dateNow() - timeAt(this.#history.bucket)
     const wasHolder = this.#lease === undefined || this.#wasWriter
     if (
@@ -263,7 +263,10 @@ export class Admission {
     return diverged(`${this.#label} has ${what}.`)
   }
 
-  /** Until the next append, the directory that was rolled back looks like one that is ahead of its backup. */
+  /**
+   * Until something is appended to a history that was rolled back, the old directory looks as if it were merely ahead of
+   * its backup. Only the lease shows that its later events were dropped on purpose.
+   */
   #undoesRollback(moment: Moment): Objection | undefined {
     const cutTo = this.#lease?.cutTo
     if (cutTo === undefined || cutTo !== this.point?.log.events) return undefined
@@ -314,7 +317,7 @@ export class Admission {
     const ownsThem =
       moment.files().some(({ isCold }) => isCold) ||
       this.head?.manifest.directory === holder.directory ||
-      // A node of 0.2.0 has recorded a prefix even if it was refused.
+      // A node's record alone proves nothing, because version 0.2.0 has recorded even a prefix that refused the node.
       (this.#isRecorded && (!isNode || this.#wasWriter)) ||
       (isRestored && unknownTo(moment, coldFiles).length === 0)
     if (coldFiles.length === 0 || ownsThem) return undefined

@@ -34,8 +34,9 @@ export function timeAt(bucket: Bucket): number {
 export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skipped
 
 /**
- * Whether a point may be later than `time` although its `at` is not, because its clock was behind an earlier point's. If
- * that earlier time still lies in the future, it was the wrong one of the two.
+ * Whether a point may have been made after `time`, although it is dated earlier. That is possible if its clock showed
+ * less than the time of an earlier point. But if that earlier point's time still lies in the future, it was the earlier
+ * clock that was wrong.
  */
 export function mayBeLaterThan(
   { at, peaks = [] }: PointTime,
@@ -47,7 +48,7 @@ export function mayBeLaterThan(
 }
 
 export class HistoryClock {
-  /** Grows with each jump. A restore finds its way past one only if a manifest follows it. */
+  /** Counts the jumps of the clock. Each needs a new manifest, because a restore by time stops at the first later point. */
   jumps = 0
   readonly #bucket: Bucket
   readonly #historyMs: number

@@ -15,7 +15,10 @@ import { probe } from './probe.js'
 import { inParallel, unlessMissing } from './work.js'
 
 const OBJECTS_AT_ONCE = 4
-/** Holds the store's id during a copy. It tells the files of an earlier attempt from those of a backup without manifests. */
+/**
+ * The key of an object that holds the store's id during a copy. It shows that the target's files come from an interrupted
+ * copy, and not from a backup that has lost its manifests.
+ */
 const UNFINISHED = 'unfinished-copy'
 
 /**
@@ -29,7 +32,7 @@ export async function copyTo(
 ): Promise<RestoredPoint> {
   const { signal } = plan.history
   const { key, point, next, files, purgedMark, settings } = plan.manifest
-  // The directory that wrote the history has no claim to a rollback of it.
+  // A rollback does not name the directory that wrote the history, so that the new prefix refuses that directory.
   const directory = isRollback ? undefined : plan.manifest.directory
   const before = await greatestLease(target, signal)
   const lease = leaseKey(before && before.id > leaseOf(key) ? before.id : leaseOf(key))

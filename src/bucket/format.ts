@@ -112,7 +112,7 @@ export interface Manifest {
   readonly files: readonly StoredFile[]
   /** The id of the directory that has uploaded it. */
   readonly directory?: string | undefined
-  /** While the store has this removal mark, the history holds nothing that the store has removed. */
+  /** The store's removal mark at the last purge. While the store still has that mark, there is nothing to purge. */
   readonly purgedMark?: string | undefined
   /** The digests of the last points at which another directory has continued this history, oldest first. */
   readonly handovers?: readonly string[] | undefined

@@ -29,7 +29,7 @@ export interface Head extends RestoredPoint {
   readonly manifest: KeyedManifest
 }
 
-/** Whether a history lacks some of what a lease says that its holder had uploaded. */
+/** Whether a history ends before the point that a lease has recorded as uploaded, so that objects must be missing. */
 export function endsBefore(
   head: RestoredPoint | undefined,
   { point, span }: RestoredPoint,

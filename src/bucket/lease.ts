@@ -46,7 +46,7 @@ interface InheritedFields {
 
 interface LeaseRecord extends Holder, Readonly<InheritedFields> {
   readonly at: number
-  /** The same time by the server's clock. */
+  /** The time of the last renewal by the server's clock. `at` has it by the holder's clock. */
   readonly serverAt: number | undefined
   readonly released: boolean
   /** The URL under which the server has passed its probe. */

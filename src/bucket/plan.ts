@@ -87,8 +87,8 @@ export async function transfer<T>(
     const newest = await newestOrMissing(history)
     try {
       const plan = await Plan.of(history, newest, asOf, onProgress)
-      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed. Those
-      // of an earlier manifest are not listed, because its child records where they end.
+      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed. That
+      // does not affect a plan for an earlier manifest, whose child records where its increments end.
       const isEndKnown = plan.manifest.end !== undefined
       if (isEndKnown || (await history.newestKey()) === newest.key) return await run(plan)
     } catch (error) {
@@ -98,7 +98,7 @@ export async function transfer<T>(
   }
 }
 
-/** Such a position is probably a time in seconds, and would silently restore the newest state. */
+/** Refuses a position beyond the backup. It is probably a time in seconds, and would silently restore the newest state. */
 async function refuseUnreached(history: History, newest: KeyedManifest, asOf: AsOf): Promise<void> {
   const head = await history.headOf(newest).catch(unlessMissing)
   if (head === undefined || excess(head.point, asOf) >= 0) return
@@ -112,7 +112,7 @@ export class Plan {
   readonly manifest: KeyedManifest
   /** Whether the next point was left out, because its clock was behind. */
   endsBeforeAmbiguousPoint = false
-  /** The number after that of the manifest's last increment. */
+  /** The number of the manifest's last increment, plus one. */
   readonly #end: number
   readonly #asOf: AsOf
   readonly #onProgress: (progress: TransferProgress) => void

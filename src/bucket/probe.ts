@@ -1,4 +1,4 @@
-// Tries out what a lease and a restore need from a server, so that one which lacks it is refused on the first day.
+// Tests whether a server has the consistency that leases and restores need, so that an unfit one is refused at once.
 import { messageOf } from '../base/describe.js'
 import { bucketError, bucketReason } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'

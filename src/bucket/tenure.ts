@@ -54,7 +54,7 @@ export interface Candidate extends LeaseWaitOptions, Claim {
   readonly given: GivenSettings
   /** The settings that its directory has recorded. */
   readonly recordedSettings: RecordedSettings
-  /** The `purgedMark` of a history that begins with this store. */
+  /** The `purgedMark` for the first manifest, if the prefix has no history yet. */
   readonly firstMark: string | undefined
   pin(): Promise<Moment>
   warn(message: string): void
@@ -88,15 +88,16 @@ export class Tenure {
   readonly #handovers: readonly string[]
   #newest: KeyedManifest | undefined
   /**
-   * The last manifest that the history needs. Those of the next hour only shorten a restore, so each replaces the
-   * previous one. Otherwise their total size would grow with the square of the number of segments.
+   * The last manifest that the history has to keep. The manifests of the following hour only make a restore shorter, so
+   * each of them replaces the previous one. If all were kept, their total size would grow with the square of the number
+   * of segments.
    */
   #base: { readonly key: string; readonly at: number; readonly jumps: number } | undefined
   readonly #replaced: string[] = []
   #manifests = 0
   #writtenAt = 0
   #comparedAt = 0
-  /** An object that was missing, until a manifest has its replacement. */
+  /** The key of an object that was found to be missing. It is set until a manifest lists the replacement. */
   #missingKey: string | undefined
   /** An object whose replacement is in a manifest. The repair is announced once the lease has been confirmed. */
   #repairedKey: string | undefined
@@ -185,8 +186,8 @@ export class Tenure {
   }
 
   /**
-   * Returns whether a manifest is due: the clock has jumped, the last one is old and has increments or a loss, or the
-   * files have changed.
+   * Returns whether a manifest is due. That is so if the clock has jumped, if the files have changed, or if the last
+   * manifest is old and either has increments after it or names a lost object.
    */
   needsManifest(moment: Moment): boolean {
     const { sealedMs, manifestMs } = this.#candidate.times
@@ -292,7 +293,10 @@ export class Tenure {
     Object.assign(this.lease.inherited, { end: { point, span }, permit: undefined })
   }
 
-  /** Confirms the lease. Only then is a repair announced, because a successor ignores what came after its own lease. */
+  /**
+   * Confirms the lease, and then reports any missing object that has been uploaded again. Before the confirmation, a
+   * successor could still ignore that upload.
+   */
   async confirm(): Promise<void> {
     const key = this.#repairedKey
     await this.lease.confirm(this.signal)
@@ -308,7 +312,7 @@ export class Tenure {
     if (this.#replaced.length > 0) void this.collector.delete({ keys: this.#replaced.splice(0) })
   }
 
-  /** Whether `periods` times the usual time has passed since the last garbage collection. */
+  /** Whether the last garbage collection was at least this many of its usual intervals ago. */
   isCollectionDue(periods = 1): boolean {
     const [historyMs, { times }] = [this.#historyMs, this.#candidate]
     if (historyMs === Number.POSITIVE_INFINITY) return false

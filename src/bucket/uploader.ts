@@ -88,12 +88,15 @@ export class Uploader {
   #tenure: Tenure | undefined
   #leaseSuffix = randomId()
   #wasDisplaced: boolean
-  /** The running manifest and any search for garbage. A round starts it, since it needs that round's moment. It never rejects. */
+  /**
+   * The background work, which uploads a manifest and may then search for garbage. A round starts it, because the
+   * manifest describes that round's moment. The promise never rejects.
+   */
   #background: Promise<void> | undefined
   /** How often in a row the background work has failed, and when it may be retried. */
   #failed = NOT_FAILED
   #purge: Purge | undefined
-  /** The number of the last purge whose garbage the tenure has found. */
+  /** The number of the last purge for which this tenure has searched for garbage. The deletions may still be running. */
   #collectedPurge = 0
   /** Whether closing waits for a manifest of rewritten segments. */
   #awaitsManifest = false
@@ -180,7 +183,7 @@ export class Uploader {
    * Waits for a pending purge, last manifest or overdue garbage collection. Returns false if another round is needed.
    */
   async #finish(tenure: Tenure): Promise<boolean> {
-    // Without this, a program that only ever runs briefly would never collect garbage.
+    // Closing waits for an overdue collection, or a program that only ever runs briefly would never collect garbage.
     const isOverdue = tenure.isCollectionDue(2)
     const isPurging = (this.#purge?.number ?? 0) > this.#reporter.progress.purged
     if (!isPurging && !this.#awaitsManifest && !isOverdue) return true
@@ -244,7 +247,7 @@ export class Uploader {
     return isLast ? 0 : Math.max(beganAt + this.#settings.intervalMs - now(), 1)
   }
 
-  /** Rejects the purges, and the chosen uploads or all. */
+  /** Rejects all waiting purges, and the waiting uploads that `isChosen` selects, which are all by default. */
   #reject(error: unknown, isChosen?: (request: UploadRequest) => boolean): void {
     this.#uploads.reject(() => error, isChosen)
     this.#purges.reject(() => error)

@@ -18,7 +18,7 @@ export interface BucketRecord {
   readonly isPending?: true | undefined
   /** Whether a compaction has begun, and the data that it removes has not yet been purged from the bucket. */
   readonly purge: boolean
-  /** Set if that purge need not end any restore point, unless something has been removed. */
+  /** Set if the pending purge has to end the earlier restore points only if the store has removed data. */
   readonly isRoutine?: boolean | undefined
   /** The previous prefix, and the purge that it still needs, in case the store returns to it. */
   readonly former?: Pick<BucketRecord, 'url' | 'purge' | 'isRoutine'> | undefined

@@ -75,7 +75,7 @@ function recordFor(url: string, found: BucketRecord | undefined): BucketRecord {
   return owed ? withPurge(found, !former.isRoutine) : found
 }
 
-/** Returns a record after a prefix has accepted its store. */
+/** Returns what the record becomes once a prefix has accepted its store. */
 function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
   const { url, purge, isRoutine } = record
   const moved = url !== accepted && { origin: undefined, former: { url, purge, isRoutine } }
@@ -98,7 +98,7 @@ class ThreadBackup implements BucketBackup {
   #isStarted = false
   /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
-  /** The warnings about dropped settings so far. The bucket's record usually gives the same ones as the directory's. */
+  /** The warnings about dropped settings that have been given. The bucket's record would usually repeat them. */
   readonly #losses = new Set<string>()
   #compactions = 0
   #purges = 0
@@ -266,7 +266,7 @@ class ThreadBackup implements BucketBackup {
     const describe = async (): Promise<Purge> => {
       const { isRoutine, deferPurge } = this.#record
       const mark = await removalMark(this.#context)
-      // An erased key has to go at once.
+      // A vault never defers a purge, because an erased key has to leave the bucket at once.
       const isDeferred = deferPurge && !(await isVault(this.#context).catch(() => true))
       return {
         number,

@@ -54,7 +54,10 @@ export function bucketSettings(given: unknown, argument: string): BucketSettings
 export const settingsIn = (record: BucketRecord | undefined): RecordedSettings =>
   record !== undefined && isRecordedSettings(record) ? record : {}
 
-/** Returns the settings for a maintenance command. It needs these two of the recorded ones before the bucket has answered. */
+/**
+ * Returns the settings for a maintenance command. `localBytes` and `segmentMaxBytes` come from the directory's record,
+ * because the engine needs them before the bucket has answered.
+ */
 export async function commandSettings(given: unknown, directory: string): Promise<BucketSettings> {
   const { localBytes, segmentMaxBytes } = settingsIn(await readBucketRecord(directory))
   return {

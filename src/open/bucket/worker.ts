@@ -37,7 +37,7 @@ export function startBucketThread(
   { isUploader = false } = {},
 ): BucketWorker {
   const worker = startThread('bucket', location)
-  // Cold reads go on, because an 'exit' listener may call `appendSync()`.
+  // A thread for cold reads must outlive the 'exit' listeners, because they may call `appendSync()`.
   if (isUploader) terminateAtExit(worker)
   const [started, finished] = [milestoneOf(worker), milestoneOf(worker)]
   let [hasStarted, hasCrashed] = [false, false]
