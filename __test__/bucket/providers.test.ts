@@ -24,7 +24,7 @@ test('a new machine pages without tokens, and waits for the last upload to reach
   await store.close()
   expect(keys('probes/')).toEqual([])
   quirks.hides = new RegExp(keys('increments/').at(-1) as string)
-  const opening = openStore(temporaryFolder(), { bucket })
+  const opening = openStore(temporaryFolder(), { bucket, durability: 'bucket' })
   await setTimeout(2000)
   quirks.hides = undefined
   expect(await (await opening).head()).toBe(11)
