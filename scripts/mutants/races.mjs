@@ -44,6 +44,12 @@ export const races = [
     ],
   },
   {
+    name: 'old-machine-is-refused-after-a-rollback',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [['open/bucket/update.ts', '(await update(directory, options))', 'false']],
+  },
+  {
     name: 'node-commits-a-lone-append-itself',
     workload: 'commands',
     mode: 'nodes',

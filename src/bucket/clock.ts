@@ -10,8 +10,19 @@ export const TOLERANCE_MS = 5000
 
 export type PointTime = Pick<Point, 'at' | 'skipped' | 'peaks'>
 
-export const serverTime = ({ server }: Bucket): number | undefined =>
-  server?.clockOffset === undefined ? undefined : Math.round(now() + server.clockOffset)
+/**
+ * Returns the earliest and the latest time that the server's clock can show, as estimated from its last response. They
+ * differ if the machine has been suspended since, which stops its monotonic clock, or if its wall clock has been set.
+ */
+export function serverTimes({ server }: Bucket): readonly [number, number] | undefined {
+  if (server?.clockOffset === undefined) return undefined
+  const earliest = Math.round(now() + server.clockOffset)
+  const byWallClock = dateNow() + (server.wallClockOffset ?? -Infinity)
+  return [earliest, Math.max(earliest, byWallClock)]
+}
+
+/** Returns the later estimate. A restore point that is dated too early would bring writes from after `asOf` into a restore. */
+export const serverTime = (bucket: Bucket): number | undefined => serverTimes(bucket)?.[1]
 
 /** Prefers this machine's clock while the server agrees with it, because the server shows only seconds. */
 export function timeAt(bucket: Bucket): number {
@@ -23,16 +34,21 @@ export function timeAt(bucket: Bucket): number {
 export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skipped
 
 /**
- * Whether a point may be later than `time` although its `at` is not, because its clock was behind an earlier point's. If
- * that earlier time still lies in the future, it was the wrong one of the two.
+ * Whether a point may have been made after `time`, although it is dated earlier. That is possible if its clock showed
+ * less than the time of an earlier point. But if that earlier point's time still lies in the future, it was the earlier
+ * clock that was wrong.
  */
-export function isDoubtful({ at, peaks = [] }: PointTime, time: number, present: number): boolean {
+export function mayBeLaterThan(
+  { at, peaks = [] }: PointTime,
+  time: number,
+  present: number,
+): boolean {
   const isPastAll = time >= present && peaks.every((peak) => peak <= time)
   return at <= time && !isPastAll && peaks.some((peak) => peak <= Math.max(present, time))
 }
 
 export class HistoryClock {
-  /** Grows with each jump. A restore finds its way past one only if a manifest follows it. */
+  /** Counts the jumps of the clock. Each needs a new manifest, because a restore by time stops at the first later point. */
   jumps = 0
   readonly #bucket: Bucket
   readonly #historyMs: number
@@ -57,7 +73,8 @@ export class HistoryClock {
     const [time, readAt] = [timeAt(this.#bucket), now()]
     const { at: before = time, skipped: earlier = 0, peaks: known = [] } = this.#last ?? {}
     const jump = time - before - Math.round(readAt - (this.#readAt ?? readAt))
-    const isTrusted = serverTime(this.#bucket) !== undefined
+    const estimates = serverTimes(this.#bucket)
+    const isTrusted = estimates !== undefined && estimates[1] - estimates[0] < TOLERANCE_MS
     const isBack = time <= before - TOLERANCE_MS
     const isAhead = jump > DAY_MS && !isTrusted
     const at = isBack ? time : Math.max(time, before)
