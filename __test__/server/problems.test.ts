@@ -39,7 +39,8 @@ test.each([false, true])('clients, HTTP, metrics and info agree (shared: %s)', a
   expect(await (await connected(server.url)).problems()).toEqual(problems)
   expect((await server.call('/problems')).json).toEqual(problems)
   expect(await ofCommand(server.url)).toEqual(problems)
-  expect(await ofCommand(folder)).toEqual(problems)
+  // A store that is not shared begins to listen for commands a moment after it has opened.
+  await expect.poll(() => ofCommand(folder)).toEqual(problems)
   expect(await server.metric('problems')).toBe(1)
   expect(await server.metric('problem{code="DEAD_LETTERS",name="mailer"}')).toBe(1)
   expect((await server.call('/health/ready')).status).toBe(200)

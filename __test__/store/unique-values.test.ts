@@ -16,7 +16,9 @@ test.each(['plain', 'encrypted'])('two users never have the same %s address', as
   const caller = async () => {
     for (let nth = 0; nth < 40; nth++) {
       const claiming = claim(`user:${below(6)}`, FACTS[below(2)], `${below(9)}@example.org`)
-      outcomes.add(await claiming.catch((error: Error & { code?: string }) => error.code ?? error.message))
+      outcomes.add(
+        await claiming.catch((error: Error & { code?: string }) => error.code ?? error.message),
+      )
     }
   }
   await Promise.all(Array.from({ length: 12 }, caller))

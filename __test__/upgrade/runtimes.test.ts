@@ -176,7 +176,10 @@ test.runIf(isBuilt('fc519dbe'))(
     const [path, bucket] = [temporaryFolder(), new FolderBucket()]
     const earlier = `await add('item:1', 'a', 'b'); await load('item:1'); await add('other:1', 'x'); ${PURGE_OTHER}
       await store.snapshots.save('item:1', { version: 0, state: 0 }); await store.snapshots.save('item:1', { version: 1, state: 1 })
-      await store.compact()`
+      await store.close()
+      const uploading = await Store.open(${JSON.stringify(path)}, { bucket: { url: '${bucket.url}' } })
+      await uploading.compact()
+      await uploading.close()`
     await run('node', OLD, path, earlier)
     const store = await bucket.open({}, path)
     await store.upload()

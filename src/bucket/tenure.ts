@@ -200,6 +200,10 @@ export class Tenure {
     return false
   }
 
+  get purgedMark(): string | undefined {
+    return this.#purgedMark
+  }
+
   /** Returns whether a compaction has rewritten segments that no manifest lists yet. A repair could not fetch those. */
   lacksRewritten(moment: Moment): boolean {
     const listed = new Map(this.#newest?.files.map(({ name, salt }) => [name, salt]))

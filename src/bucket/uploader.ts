@@ -286,7 +286,10 @@ export class Uploader {
     this.#wasDisplaced = false
     this.#collectedPurge = this.#reporter.progress.purged
     this.#engine.fence(undefined)
-    this.#reporter.update({ adoptedSettings: tenure.adoptedSettings })
+    this.#reporter.update({
+      adoptedSettings: tenure.adoptedSettings,
+      purgedMark: tenure.purgedMark,
+    })
     this.#reporter.tookLease(tenure.adoptedPosition)
     this.#starting.resolve(() => true)
     void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))
@@ -343,7 +346,7 @@ export class Uploader {
           moment.release()
         }
         if (purge !== undefined || this.#isCollectionDue(tenure))
-          await tenure.collect(purge, () => purge && this.#notePurged(purge.number))
+          await tenure.collect(purge, () => purge && this.#notePurged(purge.number, tenure))
         this.#collectedPurge = purge?.number ?? this.#collectedPurge
         batch.throwIfFailed()
       })
@@ -391,8 +394,8 @@ export class Uploader {
     })
   }
 
-  #notePurged(purged: number): void {
-    this.#reporter.update({ purged })
+  #notePurged(purged: number, { purgedMark }: Tenure): void {
+    this.#reporter.update({ purged, purgedMark })
     this.#purges.resolve((number) => number <= purged)
   }
 

@@ -21,7 +21,7 @@ export interface BucketBackup {
   /** Whether the store was opened with `durability: 'bucket'`. */
   readonly isDefaultDurability: boolean
   /** Why the bucket may still have data that a compaction has purged. */
-  readonly owedPurge: 'pending' | 'deferred' | undefined
+  owedPurge(): Promise<'pending' | 'deferred' | undefined>
   stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */
   upload(): Promise<void>

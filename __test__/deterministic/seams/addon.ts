@@ -291,7 +291,11 @@ function lockDirectory(path: string): Promise<unknown> {
   const process = sim.current
   const onValue = (lock: unknown): void => process.onKill(() => (lock as NativeLock).release())
   const job = addon.lockDirectory(path) as unknown as Job
-  return engine().jobs.add('lockDirectory', job, { wakesThreads: () => true, before: awaitKilled, onValue })
+  return engine().jobs.add('lockDirectory', job, {
+    wakesThreads: () => true,
+    before: awaitKilled,
+    onValue,
+  })
 }
 
 /** A workload changes this to restart the machine. */

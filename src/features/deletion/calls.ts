@@ -87,7 +87,7 @@ export interface Unpurged {
   /** Whether the last one had to leave old files behind. */
   readonly hasFilesLeft: boolean
   /**
-   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` by an option, or the store was
+   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` to a later compaction, or the store was
    * `detached` from it.
    */
   readonly bucket: 'pending' | 'deferred' | 'detached' | undefined

@@ -49,7 +49,7 @@ export async function withBucketPurge<T>(
 }
 
 export async function owedPurge({ bucket, directory }: WriterContext): Promise<Unpurged['bucket']> {
-  if (bucket !== undefined) return bucket.owedPurge
+  if (bucket !== undefined) return bucket.owedPurge()
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
   return record?.purge ? 'detached' : record?.deferPurge && 'deferred'
 }

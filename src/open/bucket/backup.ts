@@ -288,9 +288,12 @@ class ThreadBackup implements BucketBackup {
     this.#record = record
   }
 
-  get owedPurge(): BucketBackup['owedPurge'] {
+  async owedPurge(): Promise<'pending' | 'deferred' | undefined> {
     if (this.#record.purge && !this.#isPurged) return 'pending'
-    return this.#record.deferPurge && 'deferred'
+    // An earlier writer may have deferred a purge, so the marks decide, and not this writer's option.
+    const mark = await removalMark(this.#context)
+    const isPurged = mark !== undefined && mark === this.#status.purgedMark
+    return isPurged && !this.#record.deferPurge ? undefined : 'deferred'
   }
 
   get #isPurged(): boolean {
