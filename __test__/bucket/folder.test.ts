@@ -45,6 +45,18 @@ test('a folder that has gone, has no parent or is a file does not look empty', a
   expect(fs.readdirSync(parent)).toEqual(['file'])
 })
 
+test('an empty folder that takes the place of the bucket is refused', async () => {
+  const path = join(temporaryFolder(), 'backup')
+  const bucket = await inFolder(path)
+  await bucket.put('leases/1', body)
+  fs.renameSync(path, `${path}-away`)
+  fs.mkdirSync(path)
+  for (const call of everyCall(bucket)) await failsAs('refused', call)
+  fs.rmdirSync(path)
+  fs.renameSync(`${path}-away`, path)
+  expect(await bucket.list('leases/')).toHaveLength(1)
+})
+
 test.skipIf(!process.getuid?.())('a folder that may not be read is refused', async () => {
   const path = temporaryFolder()
   const bucket = await inFolder(path)

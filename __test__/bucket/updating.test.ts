@@ -48,6 +48,26 @@ test.each<[string, Work]>([
   expect(await contentsOf(await bucket.restored())).toEqual(later)
 })
 
+test('a directory keeps its values if its successor may have started without them', async () => {
+  const [bucket, blue] = [new FolderBucket(), temporaryFolder()]
+  const run = async (folder: string, value: number) => {
+    await using store = await bucket.open({}, folder)
+    await store.meta.set('value', value)
+  }
+  await run(blue, 1)
+  const green = copyOf(blue)
+  await run(blue, 2)
+  {
+    // The compaction gives the outdated copy a state log that is newer than the bucket's.
+    await using offline = await openStore(green)
+    await offline.meta.set('value', 3)
+    await offline.compact()
+  }
+  await run(green, 4)
+  await failsAs('diverged', () => bucket.open({}, blue))
+  expect(await (await openStore(blue)).meta.get('value')).toBe(2)
+})
+
 test('a protected store is brought up to date', async () => {
   const { blue, run, contents } = await deployed(append, { integrity: { keys: generateKey() } })
   expect(await run(blue, async (store) => expect((await store.verify()).ok).toBe(true))).toEqual(

@@ -78,6 +78,8 @@ export class Admission {
   readonly #hasManifest: boolean
   /** Whether damaged objects follow the head. */
   #isDamaged = false
+  /** Whether `objections()` has proved that the directory has the values of the head. */
+  #continuesValues = false
 
   private constructor(
     history: History,
@@ -157,6 +159,8 @@ export class Admission {
     if (this.head === undefined || this.#isPermitted) return []
     const { handovers = [], directory } = this.head.manifest
     if (directory === this.#claim.holder.directory) return handovers
+    // A former directory may be replaced only if its values certainly live on.
+    if (!this.#continuesValues) return []
     return [...handovers, digestOf(this.head.point)].slice(-MAX_HANDOVERS)
   }
 
@@ -208,9 +212,11 @@ export class Admission {
       return [
         diverged(
           `Another directory has continued this store in ${this.#label}.`,
-          'Opening the store again brings this directory up to date, unless something is written to it first.',
+          'Opening the store again brings this directory up to date, unless something is written to it first, it owes the bucket a purge, or a part of it is on another volume. Otherwise open an empty directory with this bucket.',
         ),
       ]
+    this.#continuesValues =
+      point !== undefined && !this.#claim.isNode && moment.hasStateLogOf(point)
     const isEmpty = !this.#hasManifest && !(await this.#history.hasData())
     const lack = point && (await this.#lacksBackedUpData(point, moment))
     await this.#refuseLostColdSegments(moment, lack)

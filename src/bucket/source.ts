@@ -110,6 +110,12 @@ export class Moment {
     return ours.createdUs > at * 1000 || (wasHolder && isNewer)
   }
 
+  /** Whether this is the state log of a restore point, so that `hasValuesOf()` has a proof and need not rely on times. */
+  hasStateLogOf({ state: other }: Point): boolean {
+    const { state: own } = this.point
+    return other === undefined || (own !== undefined && stateLogOf(own).id === stateLogOf(other).id)
+  }
+
   /** Returns the key of each cold segment's object, or null if its cold file is damaged, which reads will report. */
   async coldKeys(): Promise<Map<string, string | null>> {
     const keys = new Map<string, string | null>()

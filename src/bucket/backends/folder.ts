@@ -68,8 +68,8 @@ export class FolderBackend implements Backend {
   readonly #writing = new Set<string>()
   #hasExisted = false
   #isRootSynced = false
-  /** The device that had the root, to notice if the root is a mount point whose disk has gone. */
-  #device: number | undefined
+  /** The root's device and inode, to notice if an empty folder takes its place, as a mount point does when its disk goes. */
+  #identity: string | undefined
 
   constructor(root: string) {
     this.#root = root
@@ -226,9 +226,10 @@ export class FolderBackend implements Backend {
     const hadExisted = this.#hasExisted
     const found = await io(() => stat(this.#root)).catch(ignoring('ENOENT'))
     if (found?.isDirectory() === false) throw new Refusal('it is a file: name a folder instead')
-    if (found !== undefined && !(await this.#isUnmounted(io, found.dev))) {
+    const identity = found && `${found.dev} ${found.ino}`
+    if (identity !== undefined && !(await this.#isReplacedByEmpty(io, identity))) {
       this.#hasExisted = true
-      this.#device = found.dev
+      this.#identity = identity
       return true
     }
     if (hadExisted) throw new Refusal('its folder is gone: mount its disk, or put the folder back')
@@ -237,8 +238,8 @@ export class FolderBackend implements Backend {
     throw new Refusal(`the folder ${parent} does not exist: mount its disk, or create it`)
   }
 
-  async #isUnmounted(io: Io, device: number): Promise<boolean> {
-    if (device === (this.#device ?? device)) return false
+  async #isReplacedByEmpty(io: Io, identity: string): Promise<boolean> {
+    if (identity === (this.#identity ?? identity)) return false
     return (await io(() => readdir(this.#root))).length === 0
   }
 
@@ -247,6 +248,7 @@ export class FolderBackend implements Backend {
       // The folder is private, because the store's own directory may be. To share a backup, create the folder
       // beforehand.
       await io(() => mkdir(this.#root, 0o700)).catch(ignoring('EEXIST'))
+      await this.#checkRoot(io)
     }
     this.#hasExisted = true
     if (this.#isRootSynced) return

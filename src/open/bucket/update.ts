@@ -1,6 +1,7 @@
 // Brings an outdated directory up to date from its bucket, as when a deployment is rolled back to the previous machine.
 // bucket/admission.ts decides whether a directory is outdated, which means that it has nothing to lose.
-import { resolve } from 'node:path'
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { bucketReason, fromNative, fromSystem, hasCode } from '../../base/errors.js'
 import { now, wait } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
@@ -98,9 +99,14 @@ async function update(directory: string, options: UpdateOptions): Promise<boolea
     await replaceStore(directory, download, (span) =>
       writeBucketRecord(directory, { ...record, origin: { ...span, lease } }),
     )
+    const kept = ['torn', 'damaged'].filter((name) => existsSync(join(directory, name)))
+    const advice = kept.map(
+      (name) =>
+        ` Its folder ${name}/ may have data that was deleted since: remove it, or compact the store.`,
+    )
     warn(
       'TETRALOG_BUCKET',
-      `Another directory has continued the store in ${bucket.location.label}, so ${directory} was brought up to date from there. It had nothing that the bucket lacks.`,
+      `Another directory has continued the store in ${bucket.location.label}, so ${directory} was brought up to date from there. It had nothing that the bucket lacks.${advice.join('')}`,
     )
     return true
   })
