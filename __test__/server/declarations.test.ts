@@ -59,10 +59,7 @@ test("a client's declaration applies to the server's program, its other clients 
   expect(await response.text()).toMatch(PLAINTEXT)
 })
 
-test.each([
-  ['encrypted', { except: ['total'] }],
-  ['renamed', { except: ['total', 'town'], formerly: { town: 'city' } }],
-])('a running subscription ends once its field is %s', async (_, declared) => {
+test('a running subscription ends once its field is encrypted', async () => {
   const store = await memoryStore()
   const { url, token } = await store.serve({ port: 0 })
   const [city, total] = ['city', 'total'].map((field) =>
@@ -72,14 +69,14 @@ test.each([
       .next(),
   )
   const ended = expect(city).rejects.toThrow(/would miss events.*'city'/)
-  const options = { token, ...(await declaring({ shipped: { subject: 'entity', ...declared } })) }
+  const options = { token, ...(await declaring({ shipped: { subject: 'entity', except: ['total'] } })) }
   await using client = await Store.connect(url, options)
   await ended
   await client.append({ entity: 'e', fact: 'shipped', payload: { total: 'x' } })
   expect((await total)?.value).toMatchObject({ position: 0 })
 })
 
-describe('a new release encrypts a field that the old one filters on', () => {
+describe('a new release changes a field that the old one filters on', () => {
   const OLD = { shipped: { subject: 'entity', except: ['city'] } }
   const match = { fact: 'shipped', payload: { city: 'Hull' } }
   const event = { entity: 'e', ...match }
@@ -93,12 +90,8 @@ describe('a new release encrypts a field that the old one filters on', () => {
     return { store, url, token, connect }
   }
 
-  test('its readers stop before they pass an event, and its conditions are refused', async () => {
-    allowWarnings(
-      'TETRALOG_DECLARATION',
-      'TETRALOG_CONSUMER_STOPPED',
-      'TETRALOG_PROJECTION_STOPPED',
-    )
+  test('it cannot encrypt the field of a consumer, other readers stop, and conditions are refused', async () => {
+    allowWarnings('TETRALOG_DECLARATION', 'TETRALOG_PROJECTION_STOPPED')
     const { store, url, token, connect } = await releases()
     await using old = await connect(OLD)
     await old.append(event)
@@ -106,13 +99,16 @@ describe('a new release encrypts a field that the old one filters on', () => {
     const view = old.project({ initial: () => 0, apply: (count) => count + 1 }, match)
     await store.consumers.create('pull', match)
     await Promise.all([consumer.upTo(), view.upTo()])
-    const stopped = expect(consumer.stopped).rejects.toThrow(MISSES)
+    const encrypting = () => connect({ shipped: { subject: 'entity' } })
+    await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'handler' filters on/)
+    await consumer.close()
+    await (await old.consume('handler', { fact: 'shipped' }, () => {})).close()
+    await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'pull' filters on/)
+    await store.consumers.delete('pull')
 
-    await using next = await connect({ shipped: { subject: 'entity' } })
+    await using next = await encrypting()
     await next.append(event)
-    await stopped
     await expect(view.upTo(1)).rejects.toThrow(MISSES)
-    await expect(store.consumers.receive('pull')).rejects.toThrow(MISSES)
     await expect(old.append(event, { unless: { match, after: 0 } })).rejects.toThrow(MISSES)
     const response = await fetch(`${url}/events`, {
       method: 'POST',
@@ -130,6 +126,65 @@ describe('a new release encrypts a field that the old one filters on', () => {
     })
     await again.upTo()
     expect(seen).toEqual([1])
+  })
+
+  const RENAMED = { shipped: { subject: 'entity', except: ['town'], formerly: { town: 'city' } } }
+  const inTown = (town: string) => ({ entity: 'e', fact: 'shipped', payload: { town } })
+
+  test('its running readers follow a rename, and miss and repeat nothing', async () => {
+    allowWarnings('TETRALOG_CONSUMER_TWICE')
+    const { store, connect } = await releases()
+    await using old = await connect(OLD)
+    await old.append(event)
+    const handled: number[] = []
+    const handle = ({ position }: { position: number }) => void handled.push(position)
+    const consumer = await old.consume('handler', match, handle)
+    const view = old.project(
+      { initial: () => 0, apply: (count, { erased }) => (erased ? count : count + 1) },
+      match,
+    )
+    const subscriptions = [old.subscribe(match), store.subscribe(match)]
+    await store.consumers.create('pull', match, { order: 'none' })
+    await Promise.all([consumer.upTo(), view.upTo()])
+    expect(await store.consumers.receive('pull', { waitMs: 60_000 })).toHaveLength(1)
+
+    await using next = await connect(RENAMED)
+    const standby = await next.consume('handler', { ...match, payload: { town: 'Hull' } }, handle)
+    await next.append([inTown('Hull'), inTown('York')])
+    await old.append(event)
+    await consumer.upTo(3)
+    expect(await view.upTo(3)).toBe(3)
+    for (const subscription of subscriptions) {
+      const seen: number[] = []
+      for await (const { position } of subscription) if (seen.push(position) && position > 2) break
+      expect(seen).toEqual([0, 1, 3])
+    }
+    const pulled: unknown[] = []
+    while (pulled.length < 2)
+      pulled.push(...(await store.consumers.receive('pull', { waitMs: 60_000 })))
+    expect(pulled).toMatchObject([{ event: { position: 1 } }, { event: { position: 3 } }])
+
+    await consumer.close()
+    await next.append(inTown('Hull'))
+    await standby.upTo(4)
+    expect(handled).toEqual([0, 1, 3, 4])
+    // An erasure makes the projection fold its events again.
+    await old.append({ ...event, entity: 'gone' })
+    expect(await view.upTo(5)).toBe(5)
+    await old.erase('gone')
+    await expect.poll(() => view.upTo()).toBe(4)
+  })
+
+  test('a subscription that is catching up follows a rename', async () => {
+    const { store, connect } = await releases()
+    await using old = await connect(OLD)
+    await old.append(Array(3000).fill(event))
+    const events = store.subscribe(match)[Symbol.asyncIterator]()
+    await events.next()
+    await using next = await connect(RENAMED)
+    await next.append(inTown('Hull'))
+    for (let position = 1; position <= 3000; position++)
+      expect((await events.next()).value?.position).toBe(position)
   })
 
   test('the restart of a release that does not know a new clear field stops nobody', async () => {

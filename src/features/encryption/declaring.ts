@@ -8,13 +8,9 @@ import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FactField } from '../../log/read/declaration-history.js'
 import { DECLARE_PERSONAL, STOP_ENCRYPTING } from './declaration-calls.js'
-import {
-  CODE,
-  refuseOutdatedRules,
-  warnOfConsumers,
-  warnOfNewerVersions,
-} from './declaration-warnings.js'
+import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
 import { checkLoosening } from './loosening.js'
+import { checkTightening } from './tightening.js'
 
 /**
  * Resolves after the first attempt. A store has to open with a full disk or without its journal, so a failure is only
@@ -43,13 +39,11 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     const { history } = declarations
     try {
       if (history.declaring(own) === history) return Number.POSITIVE_INFINITY
-      await refuseOutdatedRules(store)
+      await checkTightening(store)
       encrypted ??= await checkLoosening(store)
       const facts = Object.fromEntries(own)
       await writer.call(DECLARE_PERSONAL, { facts, encrypted, isChecked: true })
       encrypted = undefined
-      // The declaration is recorded, even if the consumers cannot be read.
-      await warnOfConsumers(store).catch(() => {})
     } catch (error) {
       if (session.closed) task.stop()
       else if (!isUnknownCall(error)) throw error

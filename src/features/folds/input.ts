@@ -285,7 +285,9 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   specOf({ after }: InputRange, { asOf }: Bounds): Uint8Array {
-    return querySpec(this.filters, { after, asOf }, undefined)
+    // A field may have been renamed since a projection began.
+    const filters = this.context.session.personal?.withOtherNames(this.filters, 'over')
+    return querySpec(filters ?? this.filters, { after, asOf }, undefined)
   }
 
   endOf(_: InputRange, head: number): ReadOffset {

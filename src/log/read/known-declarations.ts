@@ -52,23 +52,33 @@ export class KnownDeclarations {
   }
 
   /**
-   * Calls back with an error if the filters of a running reader miss events, now or under a later declaration. Returns a
-   * function that ends this.
+   * Keeps the filters of a running reader right, now and under later declarations. `onRenamed` gets them with the other names
+   * of renamed fields, and `onOutdated` an error if they can no longer see a field. Returns a function that ends this.
    */
   guard(
-    filters: readonly CheckedFilter[],
-    onOutdated: (error: Error) => void,
+    given: readonly CheckedFilter[],
+    onRenamed: (filters: readonly CheckedFilter[]) => void,
+    onOutdated: (error: unknown) => void,
   ): (() => void) | undefined {
+    let filters = given
     const searchedFields = () => filters.flatMap((one) => this.personal?.searchedFields(one) ?? [])
     const searched = searchedFields()
     if (searched.length === 0 && filters.every(({ payload }) => payload === undefined))
       return undefined
     const check = (): void => {
+      try {
+        const all = this.personal?.withOtherNames(filters, 'filter') ?? filters
+        if (all !== filters) onRenamed(all)
+        filters = all
+      } catch (error) {
+        onOutdated(error)
+      }
       const searchable = searchedFields()
       const field =
-        searched.find((one) => !searchable.includes(one)) ?? this.personal?.outdatedFieldOf(filters)
+        searched.find((one) => !searchable.includes(one)) ??
+        this.personal?.encryptedFieldOf(filters)
       if (field === undefined) return
-      const problem = `would miss events, because the declaration of personal data has renamed '${field}', or stores it in another way. Start the subscription, projection or consumer again. A filter then follows a rename, but cannot test an encrypted field`
+      const problem = `would miss events, because they have '${field}' encrypted, and the declaration of personal data does not make it searchable for this reader. Test the field in your code instead`
       onOutdated(invalidArgument('filter', problem))
     }
     check()

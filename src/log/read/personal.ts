@@ -222,17 +222,6 @@ export class PersonalData {
     return undefined
   }
 
-  /** Like `encryptedFieldOf()`, but also finds a renamed field of which the filters lack a name. */
-  outdatedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
-    const isNamed = (fact: string, field: string) =>
-      filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact))
-    const renamed = this.#renames.flatMap(({ fact, names }) => {
-      const named = names.filter((one) => isNamed(fact, one))
-      return named.length < names.length ? named : []
-    })
-    return renamed[0] ?? this.encryptedFieldOf(filters)
-  }
-
   /** Warns once for each fact and advice. */
   warnOfEncrypted(fact: string, what: string, advice: string): void {
     if (this.#warnedOf.has(fact + advice)) return

@@ -119,7 +119,11 @@ export class LogQuery<E extends EventType = EventType>
 
   /** This is deferred until the query is read, because `fact()` may be called after a searchable field was filtered. */
   #blinded(mixed?: MixedField[]): readonly CheckedFilter[] {
-    const filters = this.#personal?.blind(this.#filters, 'filter', mixed) ?? this.#filters
+    const { personal } = this.#session
+    // Other filters were translated when they were saved or started, but a field may have been renamed since.
+    const filters = this.#isOwn
+      ? (personal?.blind(this.#filters, 'filter', mixed) ?? this.#filters)
+      : (personal?.withOtherNames(this.#filters, 'filter') ?? this.#filters)
     this.#session.declarations?.onFilters?.(filters)
     return filters
   }

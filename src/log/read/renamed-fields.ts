@@ -17,7 +17,7 @@ const MAX_ALTERNATIVES = 256
 const keyOf = ({ fact: _, payload = {}, ...rest }: CheckedFilter): string =>
   stringifyJson([rest, Object.entries(payload).sort(([one], [other]) => (one < other ? -1 : 1))])
 
-/** Adds no filter that is there already, because a command's condition passes through here a second time. */
+/** Adds no filter that is there already, because filters may pass through here again. Returns the same array if it adds none. */
 export function withOtherNames(
   filters: readonly CheckedFilter[],
   renames: readonly Rename[],
@@ -49,5 +49,5 @@ export function withOtherNames(
         `combines the names of renamed fields in more than ${MAX_ALTERNATIVES} ways: test fewer fields`,
       )
   }
-  return all
+  return all.length === filters.length ? filters : all
 }

@@ -67,13 +67,14 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
  */
 export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly id: number
-  readonly filters: readonly CheckedFilter[]
+  /** They are replaced when a field of personal data gets another name. */
+  filters: readonly CheckedFilter[]
   /** The events that it never returns, because retention rules had hidden them. */
   readonly missed = new MissedEvents()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
   /** Applied here rather than by the cursor, because a batch must be delivered even if all its events are dropped. */
-  readonly #select: ReadRequest<RecordedEvent<E>>['select']
+  #select: ReadRequest<RecordedEvent<E>>['select']
   readonly #signal: AbortSignal | undefined
   /** The current position. If it starts as a checkpoint, the first read verifies that against the log. */
   #checkpoint: number | Checkpoint
@@ -98,7 +99,9 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly #removeHolder: () => void
   readonly #endGuard: (() => void) | undefined
   /** Set once a declaration of personal data has made the filters miss events. */
-  #outdated: Error | undefined
+  #outdated: unknown
+  /** Set from a change of the filters until the read or wait that used the earlier ones has been given up. */
+  #isRenamed = false
   #isLive = false
   #isClosed = false
   #keepsAlive = true
@@ -120,10 +123,18 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#select = selectionOf<E>(session, filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
-    this.#endGuard = session.declarations?.guard(filters, (error) => {
-      this.#outdated = error
-      this.#stopWaiting()
-    })
+    this.#endGuard = session.declarations?.guard(
+      filters,
+      (renamed) => {
+        this.filters = renamed
+        this.#isRenamed = true
+        this.#stopWaiting()
+      },
+      (error) => {
+        this.#outdated = error
+        this.#stopWaiting()
+      },
+    )
     session.declarations?.onFilters?.(filters)
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
@@ -132,7 +143,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     const isEverything = filters.some((filter) => Object.keys(filter).length === 0)
     const request = eventRequest<E>(session, { decrypt, ...(signal && { signal }) }, () => {
       const window = { ...(this.#first ?? { after: this.#checkpoint }), follows: true }
-      return isEverything ? allSpec(window, undefined) : querySpec(filters, window, undefined)
+      return isEverything ? allSpec(window, undefined) : querySpec(this.filters, window, undefined)
     })
     this.#request = {
       ...request,
@@ -192,6 +203,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
         if (this.#outdated !== undefined) throw this.#outdated
+        if (this.#isRenamed) this.#restart()
         this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
         this.#nextCheckpoint = undefined
         this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
@@ -208,6 +220,14 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.close()
       throw fromNative(error)
     }
+  }
+
+  /** Continues from the same position with the present filters. */
+  #restart(): void {
+    this.#isRenamed = false
+    this.#select = selectionOf<E>(this.#session, this.filters)
+    this.#endCursor()
+    this.#isLive = false
   }
 
   /** Makes waiting keep the process alive, which is the default. */
@@ -313,7 +333,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.#isReading = false
     }
     this.#session.health.resume(this)
-    if (this.isStopped) return undefined
+    if (this.isStopped || this.#isRenamed) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#delivered++] ?? {}
     this.#nextCheckpoint = (this.#session.isRemote && checkpoint) || upTo

@@ -1,0 +1,43 @@
+// A new version that encrypts a field would hide it from the saved filters on that field.
+
+import { hasCode, invalidArgument, isStateLost } from '../../base/errors.js'
+import type { StoreContext } from '../../log/context.js'
+import type { CheckedFilter } from '../../log/read/filter.js'
+import { PersonalData } from '../../log/read/personal.js'
+import { decodeRecord } from '../../log/state/records.js'
+import { ruleRecords } from '../../log/state/rule-records.js'
+import { ARGUMENT } from './declaration-record.js'
+
+type SavedFilters = readonly [owner: string, filters: readonly CheckedFilter[]]
+
+/** Rejects if this process's declaration is the first to encrypt a field that a rule, consumer or SQL projection filters on. */
+export async function checkTightening(store: StoreContext): Promise<void> {
+  const { own, history } = store.queue.declarations
+  if (history.includes(own)) return
+  const before = new PersonalData(new Map(), history)
+  const after = new PersonalData(own, history.declaring(own))
+  for (const [owner, filters] of await savedFilters(store)) {
+    const field = before.encryptedFieldOf(filters) ? undefined : after.encryptedFieldOf(filters)
+    if (field === undefined) continue
+    const problem = `encrypts the field '${field}', which ${owner} filters on. List the field in except. To encrypt it, first run a release in which that filter does not use it, or delete ${owner}`
+    throw invalidArgument(ARGUMENT, problem)
+  }
+}
+
+async function savedFilters({ session, state }: StoreContext): Promise<SavedFilters[]> {
+  const saved: SavedFilters[] = []
+  try {
+    for (const { name, match } of await ruleRecords(session, state).readable())
+      saved.push([`the retention rule '${name}'`, match])
+    for await (const page of state.list('consumer', ''))
+      for (const { name, value } of page) {
+        const record = decodeRecord(value) as { filters?: CheckedFilter[]; isExternal?: true }
+        const kind = record.isExternal ? 'SQL projection' : 'consumer'
+        saved.push([`the ${kind} '${name}'`, record.filters ?? []])
+      }
+  } catch (error) {
+    // A damaged store must still record its declaration.
+    if (!isStateLost(error) && !hasCode(error, 'ERR_CORRUPT')) throw error
+  }
+  return saved
+}
