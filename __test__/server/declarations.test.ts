@@ -69,7 +69,10 @@ test('a running subscription ends once its field is encrypted', async () => {
       .next(),
   )
   const ended = expect(city).rejects.toThrow(/would miss events.*'city'/)
-  const options = { token, ...(await declaring({ shipped: { subject: 'entity', except: ['total'] } })) }
+  const options = {
+    token,
+    ...(await declaring({ shipped: { subject: 'entity', except: ['total'] } })),
+  }
   await using client = await Store.connect(url, options)
   await ended
   await client.append({ entity: 'e', fact: 'shipped', payload: { total: 'x' } })
@@ -269,6 +272,18 @@ test('a limited token can neither loosen, extend nor end the declaration', async
   await expect(tenant.stopEncrypting('moved')).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' })
   await store.append({ entity: 'e', fact: 'other', payload: 1 })
   expect((await store.event(0))?.subject).toBeUndefined()
+})
+
+test('a limited token cannot encrypt a field that the store leaves clear', async () => {
+  const { store, vault } = await declaringStore()
+  const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
+  await using tenant = await Store.connect(url, {
+    token: signed({ tetralog: { right: 'append', entity: 't/*' } }),
+    encryption: { keys, vault, personal: { shipped: { subject: 'entity' } } },
+  })
+  const shipped = (payload: object) => ({ entity: 't/order', fact: 'shipped', payload })
+  await expect(tenant.append(shipped({ city: 'Hull' }))).rejects.toThrow(/except lacks 'city'/)
+  expect(await tenant.append(shipped({ address: 'x' }))).toMatchObject({ firstPosition: 0 })
 })
 
 test("a tenant's events cannot stop the searches over all tenants", async () => {

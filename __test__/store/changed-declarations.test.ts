@@ -1,7 +1,8 @@
 // Each kind of change to a declaration of personal data, with its rollback: filters are right or refused.
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { releases } from '../helpers/encryption.js'
 import { positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
@@ -62,7 +63,12 @@ describe('a field that was encrypted, and is clear now', () => {
   test('is noticed behind any number of events without it, and after a rename', async () => {
     const open = await releases()
     await (await open(SECRET)).append([ADA, ...Array(1500).fill(OTHER)])
-    await expectRefusedEverywhere(await open(CLEAR))
+    const clear = await open(CLEAR)
+    await expect(clear.query(match).count()).rejects.toThrow(MISSES)
+    await expect(
+      (async () => clear.subscribe(match)[Symbol.asyncIterator]().next())(),
+    ).rejects.toThrow(/(may|would) miss/)
+    await expectRefusedEverywhere(clear)
     const store = await open(declared({ except: ['nick'], formerly: { nick: 'handle' } }))
     expect(() => store.subscribe({ fact, payload: { nick: 'ada' } })).toThrow(MISSES)
   })
@@ -72,7 +78,7 @@ describe('a field that was encrypted, and is clear now', () => {
     for (const personal of [SECRET, CLEAR]) await open(personal)
     const older = await open(SECRET)
     await older.append(ADA)
-    await expect.poll(() => older.query(match).count().catch(String)).toMatch(MISSES)
+    expect(() => older.subscribe(match)).toThrow(MISSES)
     await expectRefusedEverywhere(await open(CLEAR))
   })
 
@@ -157,6 +163,31 @@ test('a new clear field can be used in conditions, also after a rollback', async
   })
 })
 
+test('a new clear field of a fact with many events is checked in the background', async () => {
+  const open = await releases()
+  await (await open(SECRET)).append(Array(3000).fill(OTHER))
+  const store = await open(CLEAR)
+  const events = store.subscribe(match)[Symbol.asyncIterator]()
+  await store.append(ADA)
+  expect(await store.query(match).count()).toBe(1)
+  expect((await events.next()).value).toMatchObject({ position: 3000 })
+  expect(await store.load(counter, [match])).toMatchObject({ state: 1 })
+})
+
+test('a check that fails is no finding, and only filters on the new field depend on it', async () => {
+  allowWarnings('TETRALOG_DECLARATION')
+  const open = await releases()
+  await (await open(SECRET)).append(OTHER)
+  const failing = vi.spyOn(KeyCache.prototype, 'fetch').mockRejectedValue(new Error('No key.'))
+  const store = await open(CLEAR)
+  await expect(store.append(ADA, { unless: { match } })).rejects.toThrow(/cannot be used here yet/)
+  await store.append([], { unless: { match: { fact: 'other' } } })
+  failing.mockRestore()
+  const later = await open(CLEAR)
+  await later.subscribe(match).batches()[Symbol.asyncIterator]().next()
+  expect(await later.append(ADA, { unless: { match } })).toMatchObject({ count: 1 })
+})
+
 test('a fact that is no longer encrypted is refused in filters until its envelopes are gone', async () => {
   const open = await releases()
   await (await open(SECRET)).append(ADA)
@@ -164,7 +195,12 @@ test('a fact that is no longer encrypted is refused in filters until its envelop
   await store.stopEncrypting(fact)
   await expect(store.query(match).count()).rejects.toThrow(MISSES)
   await expect(store.append(ADA, { unless: { match } })).rejects.toThrow(MISSES)
+  const { id } = await store.delete('user:1')
+  await store.stopEncrypting(fact)
+  await store.undelete(id as string)
+  await expect(store.append(ADA, { unless: { match } })).rejects.toThrow(MISSES)
   await store.delete('user:1')
+  await store.compact()
   await store.stopEncrypting(fact)
   expect(await store.append(ADA, { unless: { match } })).toMatchObject({ count: 1 })
 })

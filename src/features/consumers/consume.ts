@@ -39,7 +39,8 @@ export async function consume(
 ): Promise<Consumer> {
   const name = consumerName(rawName)
   const named = followedFilters(match, 'filter')
-  const filters = context.session.personal?.forWriter(named, 'filter', 'a consumer') ?? named
+  const filters =
+    context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const traced = tracedHandler(context.path, name, handlerOf<Handler>(rawHandler))
   const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
   const given = consumerOptions(rawOptions)

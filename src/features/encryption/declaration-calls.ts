@@ -1,14 +1,12 @@
 // Declares the writer calls for a store's declaration of personal data.
-import type { FactField } from '../../log/read/declaration-history.js'
+import type { Findings } from '../../log/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { Range } from './ranges.js'
 
-export interface DeclareRequest {
+export interface DeclareRequest extends Findings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
-  /** Fields in `except` that stored events have encrypted. */
-  readonly encrypted?: readonly FactField[]
-  /** Whether the caller has looked for those fields in all events. Earlier releases read only the newest. */
+  /** Whether the findings cover all events. Earlier releases read only the newest. */
   readonly isChecked?: boolean
 }
 

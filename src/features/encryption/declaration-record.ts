@@ -19,6 +19,7 @@ import { checkStrings } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
+import { deletionReading } from '../deletion/deletions.js'
 import type { DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
 
@@ -76,18 +77,21 @@ export class DeclarationRecord {
     })
   }
 
-  async declare({ facts: given, encrypted = [], isChecked }: DeclareRequest): Promise<void> {
-    if (!Array.isArray(encrypted)) throw invalidArgument('encrypted', 'must be an array')
-    for (const one of encrypted) checkStrings(one, 'encrypted')
+  async declare({ facts: given, isChecked, ...findings }: DeclareRequest): Promise<void> {
+    for (const kind of ['encrypted', 'clear', 'unchecked'] as const) {
+      const fields = findings[kind] ?? []
+      if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
+      for (const one of fields) checkStrings(one, kind)
+    }
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
     await this.#change(
-      (history) => history.declaring(facts, isChecked === true).withEncrypted(encrypted),
+      (history) => history.declaring(facts, isChecked === true).withFindings(findings),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
     if (context.info.isNode) return
     const enforcing = this.#enforceAfterPending().catch(() => {})
-    // The program's own appends may be waiting behind a long call.
-    if (context.queue.size === 0) await enforcing
+    // The program's own appends may be waiting behind a long call, or for these findings to be recorded.
+    if (facts.size > 0 && context.queue.size === 0) await enforcing
   }
 
   async end(fact: string, effect: Effect): Promise<void> {
@@ -102,10 +106,19 @@ export class DeclarationRecord {
     )
   }
 
+  /** Deletions are looked at before and after the events, because one may be made or undone meanwhile. */
   async #hasEnvelopes(fact: string): Promise<boolean> {
+    if (await this.#mayUndelete()) return true
     const window = { backwards: true, decrypt: false }
     const events = new LogQuery(this.#context().session, [{ fact: [fact] }], window)
     for await (const { subject } of events) if (subject !== undefined) return true
+    return this.#mayUndelete()
+  }
+
+  /** The events of a deletion cannot be read, so any that `undelete()` could bring back count as envelopes. */
+  async #mayUndelete(): Promise<boolean> {
+    for await (const { kind, compacted } of deletionReading(this.#context()))
+      if (kind !== 'retention' && !compacted) return true
     return false
   }
 

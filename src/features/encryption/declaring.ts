@@ -5,11 +5,13 @@ import { hasCode, invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { warn } from '../../base/warnings.js'
+import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { FactField } from '../../log/read/declaration-history.js'
+import type { Findings } from '../../log/read/declaration-history.js'
 import { DECLARE_PERSONAL, STOP_ENCRYPTING } from './declaration-calls.js'
+import { ARGUMENT } from './declaration-record.js'
 import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
-import { checkLoosening } from './loosening.js'
+import { checkInBackground, checkLoosening } from './loosening.js'
 import { checkTightening } from './tightening.js'
 
 /**
@@ -25,7 +27,9 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   const { own } = declarations
   warnOfNewerVersions(store)
   recordContestedFields(store)
-  if (own.size === 0 || !store.maySaveState || store.info.readOnly) return
+  if (!store.maySaveState || store.info.readOnly) return
+  if (session.keys !== undefined) checkInBackground(store)
+  if (own.size === 0) return
   const text =
     'The store has not recorded its declaration of personal data, so other processes may store plaintext. It will try again:'
   const task = new Task({
@@ -34,16 +38,16 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     warning: { code: CODE, text },
     listedIn: session.health.failingTasks,
   })
-  let encrypted: FactField[] | undefined
+  let findings: Findings | undefined
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
       if (history.declaring(own) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
-      encrypted ??= await checkLoosening(store)
+      findings ??= await checkLoosening(store)
       const facts = Object.fromEntries(own)
-      await writer.call(DECLARE_PERSONAL, { facts, encrypted, isChecked: true })
-      encrypted = undefined
+      await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
+      findings = undefined
     } catch (error) {
       if (session.closed) task.stop()
       else if (!isUnknownCall(error)) throw error
@@ -64,19 +68,15 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   void task.run(record, pauseMs)
 }
 
-/** Tells the store when this process encrypts a field that a newer version leaves clear, so that its filters are refused. */
+/** Tells the store before this process encrypts a field that the newest version leaves clear, so that its filters are refused. */
 function recordContestedFields({ queue, writer, maySaveState }: StoreContext): void {
-  if (!maySaveState) return
-  const sent = new Set<string>()
-  queue.declarations.onContested = (found) => {
-    const key = found.join('\0')
-    if (sent.has(key)) return
-    sent.add(key)
-    // The caller is in the middle of packing an append. If this fails, the next such event tries again.
-    void Promise.resolve()
-      .then(() => writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] }))
-      .catch(() => {})
-      .then(() => sent.delete(key))
+  queue.declarations.onContested = async (found) => {
+    if (maySaveState) return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })
+    const [fact, field] = found
+    throw invalidArgument(
+      `${memberPath(ARGUMENT, [fact])}.except`,
+      `lacks '${field}', which the store's declaration leaves clear. Filters of other processes would miss this event, and this token may not tell the store so: list the field in except, or leave it out of the event`,
+    )
   }
 }
 

@@ -1,56 +1,129 @@
 // A new name in `except` is either a new field, which is harmless, or one that was encrypted so far. Only the stored events
-// can tell which.
+// can tell which. A start reads only the newest ones. If there are more, or a read fails, the name is recorded as *unchecked*,
+// and the events are read in the background.
 
 import { invalidArgument } from '../../base/errors.js'
-import { isTemporary } from '../../base/loop/task.js'
+import { isTemporary, Task } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { FactField } from '../../log/read/declaration-history.js'
+import type { FactField, Findings } from '../../log/read/declaration-history.js'
 import { clearNames, namesOf, searchableNames } from '../../log/read/declarations.js'
 import { findEncrypted } from '../../log/read/encrypted-fields.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { Session } from '../../log/read/session.js'
+import type { Window } from '../../log/read/window.js'
+import { DECLARE_PERSONAL } from './declaration-calls.js'
 import { ARGUMENT } from './declaration-record.js'
 import { CODE } from './declaration-warnings.js'
 
+/** How many events of a fact are decrypted while the store opens. */
+const EVENTS_AT_START = 1000
+
 /**
- * Returns the fields that this process's declaration is the first to leave clear, and that stored events have encrypted.
- * Rejects if such a field is searchable so far, because the programs that search it would fail with the first new event.
+ * Checks the fields that this process's declaration is the first to leave clear. Rejects if such a field is searchable so far,
+ * because the programs that search it would fail with the first new event.
  */
-export async function checkLoosening({ session, queue }: StoreContext): Promise<FactField[]> {
+export async function checkLoosening({ session, queue }: StoreContext): Promise<Findings> {
   const { own, history } = queue.declarations
-  const encrypted: FactField[] = []
+  const findings = { encrypted: [] as FactField[], unchecked: [] as FactField[] }
   for (const [fact, given] of own) {
     const newest = history.latestVersionsOf(fact).at(-1)
     const isKnown = newest !== undefined && history.includes(new Map([[fact, given]]))
     if (isKnown || history.versionsOf(fact).length === 0) continue
     const declared = history.withKnownNames(fact, given)
-    const isAmong = (names: readonly string[]) => (field: string) =>
+    const isAmong = (names: readonly string[], field: string) =>
       namesOf(declared, field).some((name) => names.includes(name))
-    const wasClear = isAmong(newest ? clearNames(newest) : [])
-    const added = declared.except.filter((field) => !wasClear(field))
-    const isEncrypted = (fields: readonly string[]): Promise<boolean> => {
-      const names = fields.flatMap((field) => namesOf(declared, field))
-      return findEncrypted(session, { fact: [fact] }, names, { backwards: true }).then(
-        (position) => position !== undefined,
-        // A damaged event must not keep the declaration from being recorded, but it may have the field.
-        (error: unknown) => (isTemporary(error) || session.closed ? Promise.reject(error) : true),
-      )
-    }
-    // Usually all of them are new fields, which one pass shows.
-    if (added.length === 0 || !(await isEncrypted(added))) continue
-    for (const field of added) {
-      if (!(await isEncrypted([field]))) continue
-      if (newest && isAmong(searchableNames(newest))(field))
+    for (const field of declared.except) {
+      if (newest && isAmong(clearNames(newest), field)) continue
+      const names = namesOf(declared, field)
+      const wasSearchable = newest !== undefined && isAmong(searchableNames(newest), field)
+      const found = await checkNewest(session, fact, names).catch((error: unknown) => {
+        if (session.closed || (wasSearchable && isTemporary(error))) throw error
+        return 'unchecked' as const
+      })
+      if (found === 'clear') continue
+      if (wasSearchable)
         throw invalidArgument(
           `${memberPath(ARGUMENT, [fact])}.except`,
-          `has '${field}', which is searchable so far. Stored events have it encrypted, so no filter or condition on it would work any more. Keep it searchable, and add the clear value under another name. Or first deploy a release that has it in neither list`,
+          `has '${field}', which is searchable so far. Stored events may have it encrypted, so no filter or condition on it would work any more. Keep it searchable, and add the clear value under another name. Or first deploy a release that has it in neither list`,
         )
-      encrypted.push([fact, field])
-      warn(
-        CODE,
-        `This process adds '${field}' to except for '${fact}' events, so new events keep it after an erasure. Earlier events have it encrypted, so filters that would miss them are refused.`,
-      )
+      if (found === 'encrypted') warnOfLoosened([fact, field])
+      findings[found].push(...names.map((name) => [fact, name] as const))
     }
   }
-  return encrypted
+  return findings
+}
+
+async function checkNewest(
+  session: Session,
+  fact: string,
+  names: readonly string[],
+): Promise<keyof Findings> {
+  const window = { backwards: true, decrypt: false, limit: EVENTS_AT_START + 1 }
+  let [count, oldest] = [0, -1]
+  for await (const { position } of new LogQuery(session, [{ fact: [fact] }], window))
+    if (++count > EVENTS_AT_START) oldest = position
+  if (await isEncrypted(session, fact, names, { after: oldest })) return 'encrypted'
+  return oldest < 0 ? 'clear' : 'unchecked'
+}
+
+/** Rejects if it cannot tell. */
+async function isEncrypted(
+  session: Session,
+  fact: string,
+  names: readonly string[],
+  window: Window,
+): Promise<boolean> {
+  const found = await findEncrypted(session, { fact: [fact] }, names, window)
+  if (found?.error !== undefined) throw found.error
+  return found !== undefined
+}
+
+function warnOfLoosened([fact, field]: FactField): void {
+  warn(
+    CODE,
+    `A declaration adds '${field}' to except for '${fact}' events, so new events keep it after an erasure. Earlier events have it encrypted, so filters that would miss them are refused.`,
+  )
+}
+
+/** Every process with keys does this, because the one that declared a field may end before it has read all events. */
+export function checkInBackground({ session, queue, writer }: StoreContext): void {
+  const { declarations } = queue
+  const text =
+    'The stored events could not be checked for a field that is new in except, so filters on it wait or are refused. It will try again:'
+  const task = new Task({
+    keeps: 'nothing',
+    backoff: [1000, 600_000],
+    warning: { code: CODE, text },
+    listedIn: session.health.failingTasks,
+  })
+  const isOpen = ([fact, field]: FactField): boolean =>
+    declarations.history.unchecked.some((one) => one[0] === fact && one[1] === field)
+  let current: { readonly one: FactField; readonly reading: AbortController } | undefined
+  const check = async (one: FactField): Promise<void> => {
+    current = { one, reading: new AbortController() }
+    const { signal } = current.reading
+    try {
+      const found = await isEncrypted(session, one[0], [one[1]], { signal })
+      await writer.call(DECLARE_PERSONAL, { facts: {}, [found ? 'encrypted' : 'clear']: [one] })
+      if (found) warnOfLoosened(one)
+    } catch (error) {
+      if (session.closed) task.stop()
+      else if (isOpen(one)) throw error
+    }
+  }
+  const checkAll = async (): Promise<number> => {
+    const errors: unknown[] = []
+    for (const one of declarations.history.unchecked)
+      if (isOpen(one)) await check(one).catch((error: unknown) => errors.push(error))
+    if (errors.length > 0) throw errors[0]
+    return Number.POSITIVE_INFINITY
+  }
+  declarations.watch(() => {
+    // Another process may have finished first.
+    if (current !== undefined && !isOpen(current.one)) current.reading.abort()
+    if (declarations.history.unchecked.length > 0) task.wake()
+  })
+  void task.run(checkAll)
 }

@@ -50,6 +50,7 @@ export async function projectInto(
     named.filters,
     'options.match',
     'a projection into SQL',
+    'waits',
   )
   const definition = filters === undefined ? named : { ...named, filters }
   refuseInvalidFilters(session, definition.filters)

@@ -382,10 +382,11 @@ export function matchInputOf<E extends EventType>(
   context: StoreContext,
   given: readonly CheckedFilter[],
   inputOptions: InputOptions,
+  mixed?: 'waits',
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  const filters = personal?.blind(input.filters, 'over') ?? input.filters
+  const filters = personal?.blind(input.filters, 'over', mixed) ?? input.filters
   context.session.declarations?.onFilters?.(filters)
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =

@@ -77,6 +77,8 @@ interface UnsealedEnvelope extends EventNames {
   readonly owner: OwningAppend
   /** The offset of its append, or undefined if the append has paused and its header was already handed over. */
   readonly appendAt: number | undefined
+  /** The fields that it encrypts although the newest declaration leaves them clear. Undefined if there are none. */
+  readonly contested: readonly string[] | undefined
 }
 
 /** Describes a payload without revealing its content. */
@@ -99,6 +101,7 @@ export class EnvelopePacker {
   /** Set if the payload had to be serialised before it is packed. */
   #fields: readonly PayloadField[] | undefined
   #indexTags: readonly string[] | undefined
+  #contested: readonly string[] | undefined
   #contentType = ''
   #from = 0
 
@@ -187,6 +190,7 @@ export class EnvelopePacker {
   #follow({ except }: EncryptOption, plain: PlainEvent, event: NamedEvent): void {
     this.#except = except
     this.#indexTags = undefined
+    this.#contested = undefined
     const fields = this.#fields
     if (fields === undefined) return
     if (except !== undefined)
@@ -215,9 +219,10 @@ export class EnvelopePacker {
         refuseMistypedNames(declared[list], listed, fields, argument, true)
       }
     }
-    for (const name of this.#declarations.contested.get(plain.fact) ?? [])
-      if (this.#fields?.some((field) => field.name === name))
-        this.#declarations.onContested?.([plain.fact, name])
+    const contested = this.#declarations.contested
+      .get(plain.fact)
+      ?.filter((name) => fields.some((field) => field.name === name))
+    this.#contested = contested?.length ? contested : undefined
     this.#except = except.length === 0 ? undefined : except
     const { index } = this.#declarations.personal as PersonalData
     this.#indexTags = indexTagsOf(declared, fields, index, event)
@@ -272,8 +277,20 @@ export class EnvelopePacker {
     const subject = this.#subject
     const owner = this.#owner
     const appendAt = this.#appendAt
-    const envelope = { entity, fact, subject, from, to, textEnd, eventAt, owner, appendAt }
-    if (this.#key?.isUsable) this.#seal(envelope, this.#key)
+    const contested = this.#contested
+    const envelope = {
+      entity,
+      fact,
+      subject,
+      from,
+      to,
+      textEnd,
+      eventAt,
+      owner,
+      appendAt,
+      contested,
+    }
+    if (contested === undefined && this.#key?.isUsable) this.#seal(envelope, this.#key)
     else this.#unsealed.push(envelope)
     return packer.at - start
   }
@@ -322,11 +339,31 @@ export class EnvelopePacker {
     } catch (error) {
       failure = error
     }
+    const unrecorded = await this.#recordContested(
+      wanted.filter(({ subject, contested }) => contested && keys?.get(subject)?.isUsable),
+    )
     for (const envelope of this.#unsealed.splice(0)) {
       const key = keys?.get(envelope.subject)
-      if (key?.isUsable) this.#seal(envelope, key)
+      if (unrecorded.has(envelope)) this.#refuse(envelope, unrecorded.get(envelope))
+      else if (key?.isUsable) this.#seal(envelope, key)
       else this.#refuse(envelope, key?.error() ?? failure)
     }
+  }
+
+  /** Returns the errors of the envelopes whose contested fields could not be recorded. */
+  async #recordContested(
+    envelopes: readonly UnsealedEnvelope[],
+  ): Promise<Map<UnsealedEnvelope, unknown>> {
+    const records = new Map<string, Promise<void> | undefined>()
+    const errors = new Map<UnsealedEnvelope, unknown>()
+    for (const envelope of envelopes)
+      for (const field of envelope.contested ?? []) {
+        const key = `${envelope.fact}\0${field}`
+        if (!records.has(key))
+          records.set(key, this.#declarations.onContested?.([envelope.fact, field]))
+        await records.get(key)?.catch((error: unknown) => errors.set(envelope, error))
+      }
+    return errors
   }
 
   #refuse(

@@ -20,9 +20,21 @@ interface FactHistory {
   readonly retired?: number
   /** Fields that stored events have encrypted, although a later version leaves them clear. */
   readonly encrypted?: readonly string[]
+  /** Names that are new in `except`, and for which the stored events have yet to be read. */
+  readonly unchecked?: readonly string[]
 }
 
 export type FactField = readonly [fact: string, field: string]
+
+/** What a process has learnt about fields in `except`, by reading the stored events or by appending one. */
+export interface Findings {
+  /** Stored events have them encrypted. */
+  readonly encrypted?: readonly FactField[]
+  /** No stored event has them encrypted. */
+  readonly clear?: readonly FactField[]
+  /** There were too many events to read while the store opened, or a read failed. */
+  readonly unchecked?: readonly FactField[]
+}
 
 const ENDED = -1
 const ENDED_WITHOUT_ENVELOPES = -2
@@ -93,6 +105,13 @@ export class DeclarationHistory {
     return this.#facts.get(fact)?.encrypted ?? []
   }
 
+  /** The clear fields of all facts in force of which it is not known yet whether stored events have them encrypted. */
+  get unchecked(): FactField[] {
+    return [...this.inForce.keys()].flatMap((fact) =>
+      (this.#facts.get(fact)?.unchecked ?? []).map((field) => [fact, field] as const),
+    )
+  }
+
   /** Whether every one of these declarations is a version of its fact. */
   includes(declarations: Declarations): boolean {
     return [...declarations].every(([fact, declared]) => this.#indexOf(fact, declared) >= 0)
@@ -106,7 +125,7 @@ export class DeclarationHistory {
 
   /**
    * Returns the history after a process has declared these facts, or this one if that changes nothing. `isChecked` says that
-   * the process has read all events of those that were ended, so that `withEncrypted()` will get all their encrypted fields.
+   * the process checks all events of those that were ended, so that `withFindings()` will get all their encrypted fields.
    */
   declaring(declarations: Declarations, isChecked = false): DeclarationHistory {
     return this.#with(
@@ -126,12 +145,20 @@ export class DeclarationHistory {
     )
   }
 
-  withEncrypted(found: readonly FactField[]): DeclarationHistory {
+  withFindings({ encrypted = [], unchecked = [], clear = [] }: Findings): DeclarationHistory {
     return this.#with(
-      this.facts.flatMap((fact) => {
-        const fields = found.flatMap(([one, field]) => (one === fact ? [field] : []))
-        const encrypted = [...new Set([...this.encryptedFieldsOf(fact), ...fields])]
-        return fields.length === 0 ? [] : [[fact, { encrypted }]]
+      [...this.#facts].map(([fact, before]) => {
+        const fieldsIn = (list: readonly FactField[]) =>
+          list.flatMap(([one, field]) => (one === fact ? [field] : []))
+        const found = new Set([...(before.encrypted ?? []), ...fieldsIn(encrypted)])
+        const open = [...new Set([...(before.unchecked ?? []), ...fieldsIn(unchecked)])].filter(
+          (field) => !found.has(field) && !fieldsIn(clear).includes(field),
+        )
+        const changes = {
+          ...(found.size > 0 && { encrypted: [...found] }),
+          ...((open.length > 0 || before.unchecked) && { unchecked: open }),
+        }
+        return [fact, changes]
       }),
     )
   }

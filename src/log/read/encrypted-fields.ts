@@ -14,33 +14,40 @@ import { querySpec } from './spec.js'
 import { isUndecryptable } from './undecryptable.js'
 import type { Window } from './window.js'
 
-/** Returns the position of an event that has one of these fields encrypted, or that this process lacks the keys for. */
+export interface EncryptedEvent {
+  readonly position: number
+  /** Set if this process lacks the keys for the event, so that it only may have the field. */
+  readonly error?: unknown
+}
+
+/** Finds an event that has one of these fields encrypted, or that this process lacks the keys for. */
 export async function findEncrypted(
   session: Session,
   filter: CheckedFilter,
   fields: readonly string[],
   { limit: _, decrypt: __, ...window }: Window,
-): Promise<number | undefined> {
+): Promise<EncryptedEvent | undefined> {
   const spec = () => querySpec([filter], window, undefined)
-  for await (const events of new PlainReading(eventRequest(session, window, spec)).batches()) {
-    const found = events.find((event) => mayHaveEncrypted(event, fields))
-    if (found !== undefined) return found.position
-  }
+  for await (const events of new PlainReading(eventRequest(session, window, spec)).batches())
+    for (const event of events) {
+      try {
+        if (hasEncrypted(event, fields)) return { position: event.position }
+      } catch (error) {
+        // Nobody can read a damaged envelope, so no filter misses it.
+        if (hasCode(error, 'ERR_KEY') && !isUndecryptable(error, event))
+          return { position: event.position, error }
+      }
+    }
   return undefined
 }
 
-function mayHaveEncrypted(event: RecordedEvent, fields: readonly string[]): boolean {
+function hasEncrypted(event: RecordedEvent, fields: readonly string[]): boolean {
   if (event.subject === undefined || event.erased) return false
   const clear = event.contentType === ENVELOPE_TYPE ? {} : event.json<object>()
   const unseen = fields.filter((name) => !Object.hasOwn(clear, name))
   if (unseen.length === 0) return false
-  try {
-    const payload = payloadBeforeUpcast(event)
-    return isRecord(payload) && unseen.some((name) => Object.hasOwn(payload, name))
-  } catch (error) {
-    // Nobody can read a damaged envelope, so no filter misses it.
-    return hasCode(error, 'ERR_KEY') && !isUndecryptable(error, event)
-  }
+  const payload = payloadBeforeUpcast(event)
+  return isRecord(payload) && unseen.some((name) => Object.hasOwn(payload, name))
 }
 
 /** Rejects if a filter on mixed fields would miss any event in a window. */
@@ -50,7 +57,7 @@ export async function refuseMissed(
   window: Window,
 ): Promise<void> {
   for (const one of mixed) {
-    const position = await findEncrypted(session, one.events, [one.field], window)
-    if (position !== undefined) throw mixedRefused(one, position)
+    const found = await findEncrypted(session, one.events, [one.field], window)
+    if (found !== undefined) throw mixedRefused(one, found.position)
   }
 }

@@ -24,8 +24,8 @@ export class KnownDeclarations {
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
   /** For each fact that has any, the fields that this process encrypts, while newer ones trust their filters on them. */
   contested = new Map<string, readonly string[]>()
-  /** Called when an event with a contested field is packed. */
-  onContested: ((found: FactField) => void) | undefined
+  /** Records that an event has a contested field. The event waits for that, and is refused if it fails. */
+  onContested: ((found: FactField) => Promise<void>) | undefined
   #index: BlindIndex | undefined
   readonly #listeners = new Set<() => void>()
 

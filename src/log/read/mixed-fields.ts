@@ -55,3 +55,10 @@ export function mixedRefused({ path, events }: MixedField, position?: number): E
       : `may miss '${fact}' events such as the one at position ${position}, which was stored under a declaration that encrypts that field. Narrow the filter or its positions, or test the field in your code`,
   )
 }
+
+export function uncheckedRefused({ path, events }: MixedField): Error {
+  return invalidArgument(
+    path,
+    `cannot be used here yet, because that field is new in except, and older '${events.fact[0]}' events may have it encrypted. A process with the keys checks that in the background, and warns if it cannot. Try again later`,
+  )
+}

@@ -9,7 +9,7 @@ import { warn } from '../../base/warnings.js'
 import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../types/index.js'
 import { isLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
-import { DeclarationHistory } from './declaration-history.js'
+import { DeclarationHistory, type FactField } from './declaration-history.js'
 import {
   clearNames,
   type Declarations,
@@ -18,7 +18,7 @@ import {
   searchableNames,
 } from './declarations.js'
 import type { CheckedFilter } from './filter.js'
-import { type MixedField, mixedFieldsOf, mixedRefused } from './mixed-fields.js'
+import { type MixedField, mixedFieldsOf, mixedRefused, uncheckedRefused } from './mixed-fields.js'
 import { admitsFact } from './patterns.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
 
@@ -50,6 +50,12 @@ export interface BlindIndex {
 /** The maximum number of filters into which value lists on several searchable fields may expand. */
 const MAX_COMBINATIONS = 256
 
+/**
+ * What a caller does about fields that stored events may have encrypted. It passes a list to collect them, and checks the
+ * events itself. Or it `waits` until unchecked fields are checked, as a follower does.
+ */
+export type OnMixed = MixedField[] | 'waits'
+
 export class PersonalData {
   /** The process's own declarations, and the stored ones of other facts. */
   readonly facts: Declarations
@@ -66,6 +72,7 @@ export class PersonalData {
   readonly #ended = new Map<string, ReadonlySet<string>>()
   /** For each fact, the names that its newest version leaves clear, and that no event is known to have encrypted. */
   readonly #clearInNewest = new Map<string, readonly string[]>()
+  readonly #unchecked: readonly FactField[]
   readonly #warnedOf = new Set<string>()
 
   constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
@@ -74,6 +81,7 @@ export class PersonalData {
     this.own = own
     this.history = history
     this.#index = index
+    this.#unchecked = history.unchecked
     for (const [fact, declared] of this.facts) {
       const newest = history.tightened(fact, own.get(fact) ?? declared)
       // A process that still uses a former name must find the events of the newer ones too.
@@ -118,12 +126,12 @@ export class PersonalData {
    * Adds filters for the other names of renamed fields, and replaces the values of searchable fields by their blind index
    * entries. Returns the same array if that changes nothing.
    *
-   * A filter on a mixed field is refused, unless the caller passes `mixed` to collect them, and checks the events itself.
+   * A filter on a mixed or unchecked field is refused, unless `mixed` says otherwise.
    */
   blind(
     filters: readonly CheckedFilter[],
     argument: string,
-    mixed?: MixedField[],
+    mixed?: OnMixed,
   ): readonly CheckedFilter[] {
     const blinded = this.withOtherNames(filters, argument).flatMap((filter) =>
       this.#blind(filter, argument, mixed),
@@ -154,11 +162,19 @@ export class PersonalData {
     given: readonly CheckedFilter[],
     argument: string,
     owner: string,
+    mixed?: 'waits',
   ): readonly CheckedFilter[] {
-    const filters = this.blind(given, argument)
+    const filters = this.blind(given, argument, mixed)
     if (!this.hasSearch(filters)) return filters.length === given.length ? given : filters
     const problem = `searches for an encrypted value, which ${owner} cannot do: match the entity, the fact or a clear field`
     throw invalidArgument(argument, problem)
+  }
+
+  /** Whether filters test a field of which it is not known yet whether stored events have it encrypted. */
+  hasUnchecked(filters: readonly CheckedFilter[]): boolean {
+    return this.#unchecked.some(([fact, field]) =>
+      filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact)),
+    )
   }
 
   #isSearchableIn(facts: CheckedFilter['fact'], field: string): boolean {
@@ -232,7 +248,7 @@ export class PersonalData {
     )
   }
 
-  #blind(filter: CheckedFilter, argument: string, mixed?: MixedField[]): CheckedFilter[] {
+  #blind(filter: CheckedFilter, argument: string, mixed?: OnMixed): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
     // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values must be
     // dropped.
@@ -252,10 +268,19 @@ export class PersonalData {
       )
       if (!unmatchable.every(([fact]) => this.#mayMeanOthers(filter, fact, field)))
         throw invalidArgument(path, whyUnsearchable(filter, field, unmatchable))
+      const useIn = (fact: string) => ({
+        field,
+        path,
+        events: { ...others, fact: [fact] as const },
+      })
       for (const fact of mixedIn) {
-        const one = { field, path, events: { ...others, fact: [fact] as const } }
-        if (mixed === undefined) throw mixedRefused(one)
-        mixed.push(one)
+        if (!Array.isArray(mixed)) throw mixedRefused(useIn(fact))
+        mixed.push(useIn(fact))
+      }
+      for (const [fact, name] of this.#unchecked) {
+        if (name !== field || mixed === 'waits' || !admitsFact(filter, fact)) continue
+        if (mixed !== undefined) mixed.push(useIn(fact))
+        else if (!this.#mayMeanOthers(filter, fact, field)) throw uncheckedRefused(useIn(fact))
       }
       this.#warnOfUnnamed(filter, field, path)
       clear.push([field, wanted])

@@ -203,6 +203,10 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
         if (this.#outdated !== undefined) throw this.#outdated
+        if (this.#session.personal?.hasUnchecked(this.filters)) {
+          await wait(RETRY_MS)
+          continue
+        }
         if (this.#isRenamed) this.#restart()
         this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
         this.#nextCheckpoint = undefined

@@ -38,7 +38,7 @@ export function subscribe<E extends EventType>(
   idleEvents = IDLE_EVENTS,
 ): Subscription<E> {
   const given = followedFilters(match, 'filter')
-  const filters = session.personal?.blind(given, 'filter') ?? given
+  const filters = session.personal?.blind(given, 'filter', 'waits') ?? given
   const { start, signal } = subscribeOptions(options)
   session.refuseIfClosed()
   const present = resolveStart(session, start)

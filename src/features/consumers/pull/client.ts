@@ -46,7 +46,8 @@ export async function createConsumer(
   const { session, info, order, writer, ownConsumers, shutdown } = context
   const name = consumerName(rawName)
   const named = followedFilters(match, 'filter')
-  const filters = context.session.personal?.forWriter(named, 'filter', 'a consumer') ?? named
+  const filters =
+    context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   context.session.declarations?.onFilters?.(filters)
   const options = pullOptions(rawOptions)
   session.refuseIfClosed()
