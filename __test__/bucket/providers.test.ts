@@ -24,7 +24,7 @@ test('a new machine pages without tokens, and waits for the last upload to reach
   await store.close()
   expect(keys('probes/')).toEqual([])
   quirks.hides = new RegExp(keys('increments/').at(-1) as string)
-  const opening = openStore(temporaryFolder(), { bucket })
+  const opening = openStore(temporaryFolder(), { bucket, durability: 'bucket' })
   await setTimeout(2000)
   quirks.hides = undefined
   expect(await (await opening).head()).toBe(11)
@@ -51,7 +51,7 @@ test('a server that reorders writes within a second passes the probe, and keeps 
   const bucket = await bucketAt(url, credentials)
   const holder = { directory: 'own', boot: '', lock: '', host: 'here' }
   const lease = await Lease.take(bucket, holder, undefined, undefined)
-  lease.heritage.permit = 'a permit'
+  lease.inherited.permit = 'a permit'
   await lease.release()
   expect(await greatestLease(bucket)).toMatchObject({ released: true, permit: 'a permit' })
 })

@@ -282,7 +282,7 @@ test('a limited token cannot encrypt a field that the store leaves clear', async
     encryption: { keys, vault, personal: { shipped: { subject: 'entity' } } },
   })
   const shipped = (payload: object) => ({ entity: 't/order', fact: 'shipped', payload })
-  await expect(tenant.append(shipped({ city: 'Hull' }))).rejects.toThrow(/except lacks 'city'/)
+  await expect(tenant.append(shipped({ cents: 1 }))).rejects.toThrow(/except lacks 'cents'/)
   expect(await tenant.append(shipped({ address: 'x' }))).toMatchObject({ firstPosition: 0 })
 })
 

@@ -8,7 +8,7 @@ export interface UploadStatus {
   readonly adoptedSettings?: RecordedSettings | undefined
   /** The position of the newest event in the bucket. */
   readonly position: number
-  /** The same as of the last confirmation of the lease. Every later writer has these events. */
+  /** What `position` was when the lease was last confirmed. Every later writer has the events up to there. */
   readonly confirmed: number
   /** Whether the prefix has accepted this store. */
   readonly hasHeld: boolean
@@ -18,9 +18,11 @@ export interface UploadStatus {
   readonly isBehind: boolean
   /** The number of the last completed purge. */
   readonly purged: number
+  /** The removals that no restore point has any more: see `removalMark()`. Undefined until the lease is held. */
+  readonly purgedMark?: string | undefined
   readonly problem: ErrorData | undefined
   /** Whether that problem holds up uploads. A lost cold segment or undeleted garbage does not. */
-  readonly isHindered: boolean
+  readonly isBlocked: boolean
 }
 
 export const firstStatus = (): UploadStatus => ({
@@ -31,5 +33,5 @@ export const firstStatus = (): UploadStatus => ({
   isBehind: true,
   purged: 0,
   problem: undefined,
-  isHindered: false,
+  isBlocked: false,
 })

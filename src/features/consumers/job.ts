@@ -1,4 +1,5 @@
 // What a run needs to know about its consumer.
+
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
@@ -24,5 +25,7 @@ export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 /** The validated arguments of `consume()`. */
 export interface HandlerJob extends Job {
   readonly handler: Handler
+  /** See `newest-delivery.ts`. */
+  readonly newestDelivery: { refuseIfLost(): Promise<void> }
   readonly options: CheckedConsumerOptions
 }
