@@ -283,7 +283,7 @@ test('a limited token cannot encrypt a field that the store leaves clear', async
   })
   const shipped = (payload: object) => ({ entity: 't/order', fact: 'shipped', payload })
   await expect(tenant.append(shipped({ cents: 1 }))).rejects.toThrow(/except lacks 'cents'/)
-  expect(await tenant.append(shipped({ address: 'x' }))).toMatchObject({ firstPosition: 0 })
+  expect(await tenant.append(shipped({ address: 'x' }))).toMatchObject({ position: 0 })
 })
 
 test("a tenant's events cannot stop the searches over all tenants", async () => {

@@ -132,7 +132,7 @@ export function newContext(
   queue.durability = durability
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
-  queue.declarations.hasUpcast = session.hasUpcast
+  queue.hasUpcast = session.hasUpcast
   if (session.hasUpcast) queue.declarations.onFilters = upcastRenameCheck(weakRef(session))
   return {
     durability,

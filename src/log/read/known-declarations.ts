@@ -18,8 +18,6 @@ export class KnownDeclarations {
   hasCopiedEnvelopes = false
   /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
   onPlaintext: ((fact: string) => void) | undefined
-  /** Whether payloads go through the option `upcast` when they are read. */
-  hasUpcast = false
   /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
   /** For each fact that has any, the fields that this process encrypts, while newer ones trust their filters on them. */

@@ -9,16 +9,11 @@ import { warn } from '../../base/warnings.js'
 import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../types/index.js'
 import { isLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
-import { DeclarationHistory, type FactField } from './declaration-history.js'
-import {
-  clearNames,
-  type Declarations,
-  type DeclaredFact,
-  namesOf,
-  searchableNames,
-} from './declarations.js'
+import { DeclarationHistory } from './declaration-history.js'
+import { type Declarations, namesOf, searchableNames } from './declarations.js'
+import { type FieldForm, type FormOf, fieldForms } from './field-forms.js'
 import type { CheckedFilter } from './filter.js'
-import { type MixedField, mixedFieldsOf, mixedRefused, uncheckedRefused } from './mixed-fields.js'
+import { type MixedField, mixedRefused, uncheckedRefused } from './mixed-fields.js'
 import { admitsFact } from './patterns.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
 
@@ -64,15 +59,8 @@ export class PersonalData {
   /** Undefined in a process without keys. */
   readonly #index: BlindIndex | undefined
   readonly #renames: Rename[] = []
-  /** For each fact whose new events are encrypted, the names that stay clear. */
-  readonly #clear = new Map<string, ReadonlySet<string>>()
-  /** For each fact that has any, its mixed fields. */
-  readonly #mixed = new Map<string, ReadonlySet<string>>()
-  /** For each fact that has envelopes but is no longer encrypted, the names that were always clear. */
-  readonly #ended = new Map<string, ReadonlySet<string>>()
-  /** For each fact, the names that its newest version leaves clear, and that no event is known to have encrypted. */
-  readonly #clearInNewest = new Map<string, readonly string[]>()
-  readonly #unchecked: readonly FactField[]
+  readonly #forms: ReadonlyMap<string, FormOf>
+  readonly #isAllChecked: boolean
   readonly #warnedOf = new Set<string>()
 
   constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
@@ -81,37 +69,16 @@ export class PersonalData {
     this.own = own
     this.history = history
     this.#index = index
-    this.#unchecked = history.unchecked
+    this.#forms = fieldForms(history, this.facts, own)
+    this.#isAllChecked = history.unchecked.length === 0
     for (const [fact, declared] of this.facts) {
       const newest = history.tightened(fact, own.get(fact) ?? declared)
-      // A process that still uses a former name must find the events of the newer ones too.
-      const clear = new Set([...clearNames(declared), ...clearNames(newest)])
       const groups = [
         ...newest.except.map((one) => namesOf(newest, one)),
         ...[...declared.except, ...declared.searchable].map((one) => namesOf(declared, one)),
       ]
-      this.#clear.set(fact, clear)
-      const mixed = mixedFieldsOf(history, fact, own.get(fact) ?? declared, own.has(fact))
-      if (mixed.size > 0) this.#mixed.set(fact, mixed)
       for (const names of new Map(groups.map((names) => [names.join('\0'), names])).values())
         if (names.length > 1) this.#renames.push({ fact, names })
-    }
-    for (const fact of history.inForce.keys()) {
-      const last = history.versionsOf(fact).at(-1) as DeclaredFact
-      const mixed = mixedFieldsOf(history, fact, last, false)
-      const names = clearNames(history.withKnownNames(fact, last))
-      this.#clearInNewest.set(
-        fact,
-        names.filter((name) => !mixed.has(name)),
-      )
-    }
-    for (const fact of history.facts) {
-      if (this.facts.has(fact) || !history.mayHaveEnvelopes(fact)) continue
-      const lists = history
-        .versionsOf(fact)
-        .map((one) => clearNames(history.withKnownNames(fact, one)))
-      const isAlwaysClear = (name: string) => lists.every((list) => list.includes(name))
-      this.#ended.set(fact, new Set(lists.flat().filter(isAlwaysClear)))
     }
   }
 
@@ -172,8 +139,11 @@ export class PersonalData {
 
   /** Whether filters test a field of which it is not known yet whether stored events have it encrypted. */
   hasUnchecked(filters: readonly CheckedFilter[]): boolean {
-    return this.#unchecked.some(([fact, field]) =>
-      filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact)),
+    if (this.#isAllChecked) return false
+    return filters.some((filter) =>
+      Object.keys(filter.payload ?? {}).some(
+        (field) => this.#factsByForm(filter, field, true).unchecked.length > 0,
+      ),
     )
   }
 
@@ -189,35 +159,32 @@ export class PersonalData {
    * Whether a filter may be meant for other facts, although this one encrypts the field. Another program's declaration
    * must not break every filter without `fact`.
    */
-  #mayMeanOthers(filter: CheckedFilter, fact: string, field: string): boolean {
-    return filter.fact === undefined && !this.own.has(fact) && !this.#isSearchableIn([fact], field)
+  #mayMeanOthers(filter: CheckedFilter, fact: string): boolean {
+    return filter.fact === undefined && !this.own.has(fact)
   }
 
-  /**
-   * Returns the facts in which a filter cannot see a field. Some events of those in `mixed` may have it in the clear, and
-   * `encrypting` has those whose new events encrypt it.
-   *
-   * A reader that encrypts nothing itself `trustsNewest`. So the restart of an older release, which does not know a new clear
-   * field, does not stop it. If that release encrypts such a field, it records that.
-   */
-  #hiding(filter: CheckedFilter, field: string, trustsNewest: boolean) {
-    const hides = (fact: string): boolean =>
-      admitsFact(filter, fact) && !(trustsNewest && this.#clearInNewest.get(fact)?.includes(field))
-    const mixed: string[] = []
-    for (const [fact, fields] of this.#mixed) if (fields.has(field) && hides(fact)) mixed.push(fact)
-    for (const [fact, clear] of this.#ended)
-      if (filter.fact !== undefined && !clear.has(field) && hides(fact)) mixed.push(fact)
-    const encrypting = [...this.facts].filter(
-      ([fact]) => !this.#clear.get(fact)?.has(field) && hides(fact),
-    )
-    return { mixed, encrypting }
+  /** Groups the declared facts that a filter admits by the form of a field. Only a filter that names facts means ended ones. */
+  #factsByForm(filter: CheckedFilter, field: string, trustsNewest: boolean) {
+    const facts: Record<FieldForm, string[]> = {
+      clear: [],
+      unchecked: [],
+      searchable: [],
+      mixed: [],
+      encrypted: [],
+    }
+    for (const [fact, formOf] of this.#forms)
+      if (admitsFact(filter, fact) && (filter.fact !== undefined || this.facts.has(fact)))
+        facts[formOf(field, trustsNewest)].push(fact)
+    return facts
   }
 
   /** Warns if a filter without `fact` tests a field that the envelopes of some fact may have. */
   #warnOfUnnamed(filter: CheckedFilter, field: string, what: string): void {
     if (filter.fact !== undefined) return
-    const [fact] = [...this.#clear, ...this.#ended].find(([, clear]) => !clear.has(field)) ?? []
-    if (fact !== undefined && !this.#mixed.get(fact)?.has(field))
+    const hides = ([fact, formOf]: readonly [string, FormOf]) =>
+      formOf(field, false) === (this.facts.has(fact) ? 'encrypted' : 'mixed')
+    const [fact] = [...this.#forms].find(hides) ?? []
+    if (fact !== undefined)
       this.warnOfEncrypted(fact, what, 'If you mean other facts, name them in the filter.')
   }
 
@@ -228,10 +195,9 @@ export class PersonalData {
   encryptedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
     for (const filter of filters) {
       for (const field of Object.keys(filter.payload ?? {})) {
-        const isMeant = ([fact]: readonly [string, DeclaredFact]) =>
-          filter.fact !== undefined || this.#isSearchableIn([fact], field)
-        const { mixed, encrypting } = this.#hiding(filter, field, true)
-        if (mixed.length > 0 || encrypting.some(isMeant)) return field
+        const { mixed, searchable, encrypted } = this.#factsByForm(filter, field, true)
+        if (mixed.length > 0 || searchable.length > 0) return field
+        if (encrypted.length > 0 && filter.fact !== undefined) return field
         this.#warnOfUnnamed(filter, field, `A filter on '${field}'`)
       }
     }
@@ -258,29 +224,26 @@ export class PersonalData {
     const searches: string[][] = []
     for (const [field, wanted] of Object.entries(payload)) {
       const path = memberPath(`${argument}.payload`, [field])
-      const { mixed: mixedIn, encrypting } = this.#hiding(filter, field, this.#index === undefined)
-      if (encrypting.length > 0 && this.#isSearchableIn(filter.fact, field)) {
+      const facts = this.#factsByForm(filter, field, this.#index === undefined)
+      if (facts.searchable.length > 0 && this.#isSearchableIn(filter.fact, field)) {
         searches.push(valuesOf(wanted, path).map((value) => this.index.entryOf(field, value)))
         continue
       }
-      const unmatchable = encrypting.filter(
-        ([fact]) => !mixedIn.includes(fact) || this.#isSearchableIn([fact], field),
-      )
-      if (!unmatchable.every(([fact]) => this.#mayMeanOthers(filter, fact, field)))
-        throw invalidArgument(path, whyUnsearchable(filter, field, unmatchable))
+      const isMeant = (fact: string) => !this.#mayMeanOthers(filter, fact)
+      if (facts.searchable.length > 0 || facts.encrypted.some(isMeant))
+        throw invalidArgument(path, whyUnsearchable(filter, facts))
       const useIn = (fact: string) => ({
         field,
         path,
         events: { ...others, fact: [fact] as const },
       })
-      for (const fact of mixedIn) {
+      for (const fact of facts.mixed) {
         if (!Array.isArray(mixed)) throw mixedRefused(useIn(fact))
         mixed.push(useIn(fact))
       }
-      for (const [fact, name] of this.#unchecked) {
-        if (name !== field || mixed === 'waits' || !admitsFact(filter, fact)) continue
-        if (mixed !== undefined) mixed.push(useIn(fact))
-        else if (!this.#mayMeanOthers(filter, fact, field)) throw uncheckedRefused(useIn(fact))
+      for (const fact of facts.unchecked) {
+        if (Array.isArray(mixed)) mixed.push(useIn(fact))
+        else if (mixed !== 'waits' && isMeant(fact)) throw uncheckedRefused(useIn(fact))
       }
       this.#warnOfUnnamed(filter, field, path)
       clear.push([field, wanted])
@@ -293,15 +256,13 @@ export class PersonalData {
 
 function whyUnsearchable(
   filter: CheckedFilter,
-  field: string,
-  encrypting: readonly (readonly [string, DeclaredFact])[],
+  { searchable, encrypted }: Record<FieldForm, readonly string[]>,
 ): string {
-  const searchable = encrypting.filter(([, declared]) => searchableNames(declared).includes(field))
   if (searchable.length > 0) {
-    const facts = searchable.map(([fact]) => `'${fact}'`).join(', ')
+    const facts = searchable.map((fact) => `'${fact}'`).join(', ')
     return `can be searched only in a filter that names the facts in which it is searchable, and no others: set fact: [${facts}], and use a second filter for other facts`
   }
-  const [fact] = encrypting[0] ?? []
+  const [fact] = encrypted
   const isNamed = filter.fact?.includes(fact as string) === true
   const advice = isNamed
     ? 'declare it as searchable, or in formerly if it is the former name of a field'

@@ -1,0 +1,71 @@
+// Decides in one place whether a filter can see a field of a fact, given all versions of its declaration.
+
+import type { DeclarationHistory } from './declaration-history.js'
+import {
+  clearNames,
+  type Declarations,
+  type DeclaredFact,
+  searchableNames,
+} from './declarations.js'
+import { mixedFieldsOf } from './mixed-fields.js'
+
+/** How the events of a fact have a field. It is `unchecked` if it is clear in new events, and the older ones were not read yet. */
+export type FieldForm = 'clear' | 'unchecked' | 'searchable' | 'mixed' | 'encrypted'
+
+/**
+ * A reader that encrypts nothing itself `trustsNewest`. So the restart of an older release, which does not know a new clear
+ * field, does not stop it. If that release encrypts such a field, it records that.
+ */
+export type FormOf = (field: string, trustsNewest: boolean) => FieldForm
+
+/** Returns the forms of the fields of each fact that may have envelopes. `facts` are the declarations that the process follows. */
+export function fieldForms(
+  history: DeclarationHistory,
+  facts: Declarations,
+  own: Declarations,
+): Map<string, FormOf> {
+  const forms = new Map<string, FormOf>()
+  for (const [fact, declared] of facts)
+    forms.set(fact, formsOfDeclared(history, fact, declared, own.get(fact)))
+  for (const fact of history.facts)
+    if (!facts.has(fact) && history.mayHaveEnvelopes(fact))
+      forms.set(fact, formsOfEnded(history, fact))
+  return forms
+}
+
+function formsOfDeclared(
+  history: DeclarationHistory,
+  fact: string,
+  declared: DeclaredFact,
+  own: DeclaredFact | undefined,
+): FormOf {
+  // A process that still uses a former name must find the events of the newer ones too.
+  const clear = [...clearNames(declared), ...clearNames(history.tightened(fact, own ?? declared))]
+  const mixed = mixedFieldsOf(history, fact, own ?? declared, own !== undefined)
+  const searchable = searchableNames(declared)
+  const trusted = clearInNewest(history, fact)
+  const unchecked = history.unchecked.flatMap(([one, field]) => (one === fact ? [field] : []))
+  return (field, trustsNewest) => {
+    if (!(trustsNewest && trusted.includes(field))) {
+      const isEncrypted = !clear.includes(field)
+      if (isEncrypted && searchable.includes(field)) return 'searchable'
+      if (mixed.has(field)) return 'mixed'
+      if (isEncrypted) return 'encrypted'
+    }
+    return unchecked.includes(field) ? 'unchecked' : 'clear'
+  }
+}
+
+/** Returns the names that the newest version leaves clear, and that no event is known to have encrypted. */
+function clearInNewest(history: DeclarationHistory, fact: string): readonly string[] {
+  if (!history.inForce.has(fact)) return []
+  const newest = history.versionsOf(fact).at(-1) as DeclaredFact
+  const mixed = mixedFieldsOf(history, fact, newest, false)
+  return clearNames(history.withKnownNames(fact, newest)).filter((name) => !mixed.has(name))
+}
+
+/** After `stopEncrypting()`, new events are plaintext, so a field is mixed unless every version left it clear. */
+function formsOfEnded(history: DeclarationHistory, fact: string): FormOf {
+  const lists = history.versionsOf(fact).map((one) => clearNames(history.withKnownNames(fact, one)))
+  return (field) => (lists.every((list) => list.includes(field)) ? 'clear' : 'mixed')
+}
