@@ -4,9 +4,11 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
+import sqlite from 'node-sqlite3-wasm'
 import { describe, expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
+import { projectInto } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -176,6 +178,25 @@ describe('a new release changes a field that the old one filters on', () => {
     expect(await view.upTo(5)).toBe(5)
     await old.erase('gone')
     await expect.poll(() => view.upTo()).toBe(4)
+  })
+
+  test('its SQL projection follows a rename, and keeps its field from being encrypted', async () => {
+    const { connect } = await releases()
+    await using old = await connect(OLD)
+    const applied: number[] = []
+    const table = await projectInto(old, new sqlite.Database(':memory:'), {
+      name: 'hull',
+      match,
+      reset: () => {},
+      apply: (_, { position }) => void applied.push(position),
+    })
+    await table.upTo(await old.append(event))
+    await expect(connect({ shipped: { subject: 'entity' } })).rejects.toThrow(
+      /'city', which the SQL projection '.*hull.*' filters on/,
+    )
+    await using next = await connect(RENAMED)
+    await table.upTo(await next.append([inTown('York'), inTown('Hull')]))
+    expect(applied).toEqual([0, 2])
   })
 
   test('a subscription that is catching up follows a rename', async () => {
