@@ -40,7 +40,8 @@ export async function consume(
 ): Promise<Consumer> {
   const name = consumerName(rawName)
   const named = followedFilters(match, 'filter')
-  const filters = context.session.personal?.forWriter(named, 'filter', 'a consumer') ?? named
+  const filters =
+    context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const newestDelivery = new NewestDelivery(context)
   const noting = newestDelivery.noting(handlerOf<Handler>(rawHandler))
   const traced = tracedHandler(context.path, name, noting)

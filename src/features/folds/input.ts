@@ -285,7 +285,9 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   specOf({ after }: InputRange, { asOf }: Bounds): Uint8Array {
-    return querySpec(this.filters, { after, asOf }, undefined)
+    // A field may have been renamed since a projection began.
+    const filters = this.context.session.personal?.withOtherNames(this.filters, 'over')
+    return querySpec(filters ?? this.filters, { after, asOf }, undefined)
   }
 
   endOf(_: InputRange, head: number): ReadOffset {
@@ -380,10 +382,11 @@ export function matchInputOf<E extends EventType>(
   context: StoreContext,
   given: readonly CheckedFilter[],
   inputOptions: InputOptions,
+  mixed?: 'waits',
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  const filters = personal?.blind(input.filters, 'over') ?? input.filters
+  const filters = personal?.blind(input.filters, 'over', mixed) ?? input.filters
   context.session.declarations?.onFilters?.(filters)
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =

@@ -18,14 +18,12 @@ export class KnownDeclarations {
   hasCopiedEnvelopes = false
   /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
   onPlaintext: ((fact: string) => void) | undefined
-  /** Whether payloads go through the option `upcast` when they are read. */
-  hasUpcast = false
   /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
   /** For each fact that has any, the fields that this process encrypts, while newer ones trust their filters on them. */
   contested = new Map<string, readonly string[]>()
-  /** Called when an event with a contested field is packed. */
-  onContested: ((found: FactField) => void) | undefined
+  /** Records that an event has a contested field. The event waits for that, and is refused if it fails. */
+  onContested: ((found: FactField) => Promise<void>) | undefined
   #index: BlindIndex | undefined
   readonly #listeners = new Set<() => void>()
 
@@ -52,23 +50,33 @@ export class KnownDeclarations {
   }
 
   /**
-   * Calls back with an error if the filters of a running reader miss events, now or under a later declaration. Returns a
-   * function that ends this.
+   * Keeps the filters of a running reader right, now and under later declarations. `onRenamed` gets them with the other names
+   * of renamed fields, and `onOutdated` an error if they can no longer see a field. Returns a function that ends this.
    */
   guard(
-    filters: readonly CheckedFilter[],
-    onOutdated: (error: Error) => void,
+    given: readonly CheckedFilter[],
+    onRenamed: (filters: readonly CheckedFilter[]) => void,
+    onOutdated: (error: unknown) => void,
   ): (() => void) | undefined {
+    let filters = given
     const searchedFields = () => filters.flatMap((one) => this.personal?.searchedFields(one) ?? [])
     const searched = searchedFields()
     if (searched.length === 0 && filters.every(({ payload }) => payload === undefined))
       return undefined
     const check = (): void => {
+      try {
+        const all = this.personal?.withOtherNames(filters, 'filter') ?? filters
+        if (all !== filters) onRenamed(all)
+        filters = all
+      } catch (error) {
+        onOutdated(error)
+      }
       const searchable = searchedFields()
       const field =
-        searched.find((one) => !searchable.includes(one)) ?? this.personal?.outdatedFieldOf(filters)
+        searched.find((one) => !searchable.includes(one)) ??
+        this.personal?.encryptedFieldOf(filters)
       if (field === undefined) return
-      const problem = `would miss events, because the declaration of personal data has renamed '${field}', or stores it in another way. Start the subscription, projection or consumer again. A filter then follows a rename, but cannot test an encrypted field`
+      const problem = `would miss events, because they have '${field}' encrypted, and the declaration of personal data does not make it searchable for this reader. Test the field in your code instead`
       onOutdated(invalidArgument('filter', problem))
     }
     check()

@@ -10,15 +10,10 @@ import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../types/
 import { isLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
 import { DeclarationHistory } from './declaration-history.js'
-import {
-  clearNames,
-  type Declarations,
-  type DeclaredFact,
-  namesOf,
-  searchableNames,
-} from './declarations.js'
+import { type Declarations, namesOf, searchableNames } from './declarations.js'
+import { type FieldForm, type FormOf, fieldForms } from './field-forms.js'
 import type { CheckedFilter } from './filter.js'
-import { type MixedField, mixedFieldsOf, mixedRefused } from './mixed-fields.js'
+import { type MixedField, mixedRefused, uncheckedRefused } from './mixed-fields.js'
 import { admitsFact } from './patterns.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
 
@@ -50,6 +45,12 @@ export interface BlindIndex {
 /** The maximum number of filters into which value lists on several searchable fields may expand. */
 const MAX_COMBINATIONS = 256
 
+/**
+ * What a caller does about fields that stored events may have encrypted. It passes a list to collect them, and checks the
+ * events itself. Or it `waits` until unchecked fields are checked, as a follower does.
+ */
+export type OnMixed = MixedField[] | 'waits'
+
 export class PersonalData {
   /** The process's own declarations, and the stored ones of other facts. */
   readonly facts: Declarations
@@ -58,14 +59,8 @@ export class PersonalData {
   /** Undefined in a process without keys. */
   readonly #index: BlindIndex | undefined
   readonly #renames: Rename[] = []
-  /** For each fact whose new events are encrypted, the names that stay clear. */
-  readonly #clear = new Map<string, ReadonlySet<string>>()
-  /** For each fact that has any, its mixed fields. */
-  readonly #mixed = new Map<string, ReadonlySet<string>>()
-  /** For each fact that has envelopes but is no longer encrypted, the names that were always clear. */
-  readonly #ended = new Map<string, ReadonlySet<string>>()
-  /** For each fact, the names that its newest version leaves clear, and that no event is known to have encrypted. */
-  readonly #clearInNewest = new Map<string, readonly string[]>()
+  readonly #forms: ReadonlyMap<string, FormOf>
+  readonly #isAllChecked: boolean
   readonly #warnedOf = new Set<string>()
 
   constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
@@ -74,36 +69,16 @@ export class PersonalData {
     this.own = own
     this.history = history
     this.#index = index
+    this.#forms = fieldForms(history, this.facts, own)
+    this.#isAllChecked = history.unchecked.length === 0
     for (const [fact, declared] of this.facts) {
       const newest = history.tightened(fact, own.get(fact) ?? declared)
-      // A process that still uses a former name must find the events of the newer ones too.
-      const clear = new Set([...clearNames(declared), ...clearNames(newest)])
       const groups = [
         ...newest.except.map((one) => namesOf(newest, one)),
         ...[...declared.except, ...declared.searchable].map((one) => namesOf(declared, one)),
       ]
-      this.#clear.set(fact, clear)
-      const mixed = mixedFieldsOf(history, fact, own.get(fact) ?? declared, own.has(fact))
-      if (mixed.size > 0) this.#mixed.set(fact, mixed)
       for (const names of new Map(groups.map((names) => [names.join('\0'), names])).values())
         if (names.length > 1) this.#renames.push({ fact, names })
-    }
-    for (const fact of history.inForce.keys()) {
-      const last = history.versionsOf(fact).at(-1) as DeclaredFact
-      const mixed = mixedFieldsOf(history, fact, last, false)
-      const names = clearNames(history.withKnownNames(fact, last))
-      this.#clearInNewest.set(
-        fact,
-        names.filter((name) => !mixed.has(name)),
-      )
-    }
-    for (const fact of history.facts) {
-      if (this.facts.has(fact) || !history.mayHaveEnvelopes(fact)) continue
-      const lists = history
-        .versionsOf(fact)
-        .map((one) => clearNames(history.withKnownNames(fact, one)))
-      const isAlwaysClear = (name: string) => lists.every((list) => list.includes(name))
-      this.#ended.set(fact, new Set(lists.flat().filter(isAlwaysClear)))
     }
   }
 
@@ -118,12 +93,12 @@ export class PersonalData {
    * Adds filters for the other names of renamed fields, and replaces the values of searchable fields by their blind index
    * entries. Returns the same array if that changes nothing.
    *
-   * A filter on a mixed field is refused, unless the caller passes `mixed` to collect them, and checks the events itself.
+   * A filter on a mixed or unchecked field is refused, unless `mixed` says otherwise.
    */
   blind(
     filters: readonly CheckedFilter[],
     argument: string,
-    mixed?: MixedField[],
+    mixed?: OnMixed,
   ): readonly CheckedFilter[] {
     const blinded = this.withOtherNames(filters, argument).flatMap((filter) =>
       this.#blind(filter, argument, mixed),
@@ -154,11 +129,22 @@ export class PersonalData {
     given: readonly CheckedFilter[],
     argument: string,
     owner: string,
+    mixed?: 'waits',
   ): readonly CheckedFilter[] {
-    const filters = this.blind(given, argument)
+    const filters = this.blind(given, argument, mixed)
     if (!this.hasSearch(filters)) return filters.length === given.length ? given : filters
     const problem = `searches for an encrypted value, which ${owner} cannot do: match the entity, the fact or a clear field`
     throw invalidArgument(argument, problem)
+  }
+
+  /** Whether filters test a field of which it is not known yet whether stored events have it encrypted. */
+  hasUnchecked(filters: readonly CheckedFilter[]): boolean {
+    if (this.#isAllChecked) return false
+    return filters.some((filter) =>
+      Object.keys(filter.payload ?? {}).some(
+        (field) => this.#factsByForm(filter, field, true).unchecked.length > 0,
+      ),
+    )
   }
 
   #isSearchableIn(facts: CheckedFilter['fact'], field: string): boolean {
@@ -173,35 +159,32 @@ export class PersonalData {
    * Whether a filter may be meant for other facts, although this one encrypts the field. Another program's declaration
    * must not break every filter without `fact`.
    */
-  #mayMeanOthers(filter: CheckedFilter, fact: string, field: string): boolean {
-    return filter.fact === undefined && !this.own.has(fact) && !this.#isSearchableIn([fact], field)
+  #mayMeanOthers(filter: CheckedFilter, fact: string): boolean {
+    return filter.fact === undefined && !this.own.has(fact)
   }
 
-  /**
-   * Returns the facts in which a filter cannot see a field. Some events of those in `mixed` may have it in the clear, and
-   * `encrypting` has those whose new events encrypt it.
-   *
-   * A reader that encrypts nothing itself `trustsNewest`. So the restart of an older release, which does not know a new clear
-   * field, does not stop it. If that release encrypts such a field, it records that.
-   */
-  #hiding(filter: CheckedFilter, field: string, trustsNewest: boolean) {
-    const hides = (fact: string): boolean =>
-      admitsFact(filter, fact) && !(trustsNewest && this.#clearInNewest.get(fact)?.includes(field))
-    const mixed: string[] = []
-    for (const [fact, fields] of this.#mixed) if (fields.has(field) && hides(fact)) mixed.push(fact)
-    for (const [fact, clear] of this.#ended)
-      if (filter.fact !== undefined && !clear.has(field) && hides(fact)) mixed.push(fact)
-    const encrypting = [...this.facts].filter(
-      ([fact]) => !this.#clear.get(fact)?.has(field) && hides(fact),
-    )
-    return { mixed, encrypting }
+  /** Groups the declared facts that a filter admits by the form of a field. Only a filter that names facts means ended ones. */
+  #factsByForm(filter: CheckedFilter, field: string, trustsNewest: boolean) {
+    const facts: Record<FieldForm, string[]> = {
+      clear: [],
+      unchecked: [],
+      searchable: [],
+      mixed: [],
+      encrypted: [],
+    }
+    for (const [fact, formOf] of this.#forms)
+      if (admitsFact(filter, fact) && (filter.fact !== undefined || this.facts.has(fact)))
+        facts[formOf(field, trustsNewest)].push(fact)
+    return facts
   }
 
   /** Warns if a filter without `fact` tests a field that the envelopes of some fact may have. */
   #warnOfUnnamed(filter: CheckedFilter, field: string, what: string): void {
     if (filter.fact !== undefined) return
-    const [fact] = [...this.#clear, ...this.#ended].find(([, clear]) => !clear.has(field)) ?? []
-    if (fact !== undefined && !this.#mixed.get(fact)?.has(field))
+    const hides = ([fact, formOf]: readonly [string, FormOf]) =>
+      formOf(field, false) === (this.facts.has(fact) ? 'encrypted' : 'mixed')
+    const [fact] = [...this.#forms].find(hides) ?? []
+    if (fact !== undefined)
       this.warnOfEncrypted(fact, what, 'If you mean other facts, name them in the filter.')
   }
 
@@ -212,25 +195,13 @@ export class PersonalData {
   encryptedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
     for (const filter of filters) {
       for (const field of Object.keys(filter.payload ?? {})) {
-        const isMeant = ([fact]: readonly [string, DeclaredFact]) =>
-          filter.fact !== undefined || this.#isSearchableIn([fact], field)
-        const { mixed, encrypting } = this.#hiding(filter, field, true)
-        if (mixed.length > 0 || encrypting.some(isMeant)) return field
+        const { mixed, searchable, encrypted } = this.#factsByForm(filter, field, true)
+        if (mixed.length > 0 || searchable.length > 0) return field
+        if (encrypted.length > 0 && filter.fact !== undefined) return field
         this.#warnOfUnnamed(filter, field, `A filter on '${field}'`)
       }
     }
     return undefined
-  }
-
-  /** Like `encryptedFieldOf()`, but also finds a renamed field of which the filters lack a name. */
-  outdatedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
-    const isNamed = (fact: string, field: string) =>
-      filters.some((one) => Object.hasOwn(one.payload ?? {}, field) && admitsFact(one, fact))
-    const renamed = this.#renames.flatMap(({ fact, names }) => {
-      const named = names.filter((one) => isNamed(fact, one))
-      return named.length < names.length ? named : []
-    })
-    return renamed[0] ?? this.encryptedFieldOf(filters)
   }
 
   /** Warns once for each fact and advice. */
@@ -243,7 +214,7 @@ export class PersonalData {
     )
   }
 
-  #blind(filter: CheckedFilter, argument: string, mixed?: MixedField[]): CheckedFilter[] {
+  #blind(filter: CheckedFilter, argument: string, mixed?: OnMixed): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
     // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values must be
     // dropped.
@@ -253,20 +224,26 @@ export class PersonalData {
     const searches: string[][] = []
     for (const [field, wanted] of Object.entries(payload)) {
       const path = memberPath(`${argument}.payload`, [field])
-      const { mixed: mixedIn, encrypting } = this.#hiding(filter, field, this.#index === undefined)
-      if (encrypting.length > 0 && this.#isSearchableIn(filter.fact, field)) {
+      const facts = this.#factsByForm(filter, field, this.#index === undefined)
+      if (facts.searchable.length > 0 && this.#isSearchableIn(filter.fact, field)) {
         searches.push(valuesOf(wanted, path).map((value) => this.index.entryOf(field, value)))
         continue
       }
-      const unmatchable = encrypting.filter(
-        ([fact]) => !mixedIn.includes(fact) || this.#isSearchableIn([fact], field),
-      )
-      if (!unmatchable.every(([fact]) => this.#mayMeanOthers(filter, fact, field)))
-        throw invalidArgument(path, whyUnsearchable(filter, field, unmatchable))
-      for (const fact of mixedIn) {
-        const one = { field, path, events: { ...others, fact: [fact] as const } }
-        if (mixed === undefined) throw mixedRefused(one)
-        mixed.push(one)
+      const isMeant = (fact: string) => !this.#mayMeanOthers(filter, fact)
+      if (facts.searchable.length > 0 || facts.encrypted.some(isMeant))
+        throw invalidArgument(path, whyUnsearchable(filter, facts))
+      const useIn = (fact: string) => ({
+        field,
+        path,
+        events: { ...others, fact: [fact] as const },
+      })
+      for (const fact of facts.mixed) {
+        if (!Array.isArray(mixed)) throw mixedRefused(useIn(fact))
+        mixed.push(useIn(fact))
+      }
+      for (const fact of facts.unchecked) {
+        if (Array.isArray(mixed)) mixed.push(useIn(fact))
+        else if (mixed !== 'waits' && isMeant(fact)) throw uncheckedRefused(useIn(fact))
       }
       this.#warnOfUnnamed(filter, field, path)
       clear.push([field, wanted])
@@ -279,15 +256,13 @@ export class PersonalData {
 
 function whyUnsearchable(
   filter: CheckedFilter,
-  field: string,
-  encrypting: readonly (readonly [string, DeclaredFact])[],
+  { searchable, encrypted }: Record<FieldForm, readonly string[]>,
 ): string {
-  const searchable = encrypting.filter(([, declared]) => searchableNames(declared).includes(field))
   if (searchable.length > 0) {
-    const facts = searchable.map(([fact]) => `'${fact}'`).join(', ')
+    const facts = searchable.map((fact) => `'${fact}'`).join(', ')
     return `can be searched only in a filter that names the facts in which it is searchable, and no others: set fact: [${facts}], and use a second filter for other facts`
   }
-  const [fact] = encrypting[0] ?? []
+  const [fact] = encrypted
   const isNamed = filter.fact?.includes(fact as string) === true
   const advice = isNamed
     ? 'declare it as searchable, or in formerly if it is the former name of a field'
