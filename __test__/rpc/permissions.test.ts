@@ -33,7 +33,7 @@ const TABLE: Record<Permission, string> = {
     readEncryptedRanges readUnpurged checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    commitConsumer createTimedConsumer settleDeferring bindVault declarePersonal addEncryptedRanges`,
+    commitConsumer createTimedConsumer settleDeferring bindVault declarePersonal encryptDropped addEncryptedRanges`,
   admin: `inclusion forward forwardPull removeNode noteBackup forget delete2 unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
 }

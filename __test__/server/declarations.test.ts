@@ -103,17 +103,20 @@ describe('a new release changes a field that the old one filters on', () => {
     const consumer = await old.consume('handler', match, () => {})
     const view = old.project({ initial: () => 0, apply: (count) => count + 1 }, match)
     await store.consumers.create('pull', match)
-    await Promise.all([consumer.upTo(), view.upTo()])
-    const encrypting = () => connect({ shipped: { subject: 'entity' } })
+    await using next = await connect({ shipped: { subject: 'entity' } })
+    await next.append({ ...event, payload: { street: 'High Street' } })
+    await old.append(event, { unless: { match, after: 0 } })
+    expect(await view.upTo(2)).toBe(2)
+    await consumer.upTo(2)
+    const encrypting = () => next.append(event)
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'handler' filters on/)
     await consumer.close()
     await (await old.consume('handler', { fact: 'shipped' }, () => {})).close()
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'pull' filters on/)
     await store.consumers.delete('pull')
 
-    await using next = await encrypting()
-    await next.append(event)
-    await expect(view.upTo(1)).rejects.toThrow(MISSES)
+    await encrypting()
+    await expect(view.upTo(3)).rejects.toThrow(MISSES)
     await expect(old.append(event, { unless: { match, after: 0 } })).rejects.toThrow(MISSES)
     const response = await fetch(`${url}/events`, {
       method: 'POST',
@@ -130,7 +133,7 @@ describe('a new release changes a field that the old one filters on', () => {
       seen.push(position)
     })
     await again.upTo()
-    expect(seen).toEqual([1])
+    expect(seen).toEqual([3])
   })
 
   const RENAMED = { shipped: { subject: 'entity', except: ['town'], formerly: { town: 'city' } } }
@@ -180,6 +183,23 @@ describe('a new release changes a field that the old one filters on', () => {
     await expect.poll(() => view.upTo()).toBe(4)
   })
 
+  test('a limited token may be the first to encrypt the field, but learns no name of a consumer', async () => {
+    const [store, vault] = [await memoryStore(), await memoryVault()]
+    const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
+    const token = signed({ tetralog: { right: 'admin' } })
+    const connect = (token: string, personal: object) =>
+      Store.connect(url, { token, encryption: { keys, vault, personal: personal as never } })
+    await using old = await connect(token, OLD)
+    await old.append(event)
+    await old.consumers.create('pull', match)
+    await using _ = await connect(token, { shipped: { subject: 'entity' } })
+    await using tenant = await connect(signed({ tetralog: { right: 'append', entity: 'e' } }), {})
+    await expect(tenant.append(event)).rejects.toThrow(/^(?!.*pull).*other programs filter on/)
+    await old.consumers.delete('pull')
+    await tenant.append(event)
+    await expect(store.append([], { unless: { match } })).rejects.toThrow(MISSES)
+  })
+
   test('its SQL projection follows a rename, and keeps its field from being encrypted', async () => {
     const { connect } = await releases()
     await using old = await connect(OLD)
@@ -191,7 +211,7 @@ describe('a new release changes a field that the old one filters on', () => {
       apply: (_, { position }) => void applied.push(position),
     })
     await table.upTo(await old.append(event))
-    await expect(connect({ shipped: { subject: 'entity' } })).rejects.toThrow(
+    await expect(connect({ shipped: { subject: 'entity', searchable: ['city'] } })).rejects.toThrow(
       /'city', which the SQL projection '.*hull.*' filters on/,
     )
     await using next = await connect(RENAMED)

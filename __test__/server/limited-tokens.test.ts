@@ -141,6 +141,7 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   sync: [undefined, undefined],
   readBinding: [OTHER, undefined],
   checkErasure: [{ vault: OTHER, subjects: [], events: [] }, undefined],
+  encryptDropped: [['fact', 'field'], undefined],
   refuseLostState: [{ key: 'any', hasState: false }, undefined],
   histories: [
     [

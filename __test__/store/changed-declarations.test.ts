@@ -1,6 +1,6 @@
 // Each kind of change to a declaration of personal data, with its rollback: filters are right or refused.
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { releases } from '../helpers/encryption.js'
@@ -15,6 +15,7 @@ const match = { fact, payload: { handle: 'ada' } }
 const ADA = { entity: 'user:1', ...match }
 const OTHER = { entity: 'user:2', fact, payload: { name: 'Bob' } }
 const MISSES = /may miss 'registered' events/
+const FAILED = { code: 'ERR_CONDITION_FAILED' }
 const counter = { initial: () => 0, apply: (count: number) => count + 1 }
 
 async function expectRefusedEverywhere(store: Store): Promise<void> {
@@ -147,9 +148,35 @@ describe('a field that was clear', () => {
   test('cannot be encrypted while a retention rule filters on it', async () => {
     const open = await releases()
     await (await open(CLEAR)).retention.set({ name: 'old', match, maxAgeMs: 3_600_000 })
-    await expect(open(SECRET)).rejects.toThrow(/the retention rule 'old' filters on/)
-    await (await open(CLEAR)).retention.delete('old')
-    await open(SECRET)
+    const RULE = /the retention rule 'old' filters on/
+    await expect(open(SEARCHABLE)).rejects.toThrow(RULE)
+    const store = await open(SECRET)
+    await expect(store.append(ADA)).rejects.toThrow(RULE)
+    await store.append(OTHER)
+    await store.retention.delete('old')
+    expect(await store.append(ADA)).toMatchObject({ count: 1 })
+  })
+
+  test.each([1, 1500])(
+    'stays usable after a rollback, if %i newer events lack it',
+    async (count) => {
+      const open = await releases()
+      await (await open(CLEAR)).append(ADA)
+      await (await open(SECRET)).append(Array(count).fill(OTHER))
+      const store = await open(CLEAR)
+      await expect(store.append(ADA, { unless: { match } })).rejects.toMatchObject(FAILED)
+      expect(await store.load(counter, [match])).toMatchObject({ state: 1 })
+      await (await open({})).append(ADA)
+      await expectRefusedEverywhere(await open(CLEAR))
+    },
+  )
+
+  test('is refused after a rollback if it was renamed, and then encrypted under its new name', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).append(ADA)
+    await open(declared({ except: ['nick'], formerly: { nick: 'handle' } }))
+    await (await open(SECRET)).append({ ...ADA, payload: { nick: 'ada' } })
+    await expect((await open(CLEAR)).append([], { unless: { match } })).rejects.toThrow(MISSES)
   })
 })
 
@@ -172,6 +199,90 @@ test('a new clear field of a fact with many events is checked in the background'
   expect(await store.query(match).count()).toBe(1)
   expect((await events.next()).value).toMatchObject({ position: 3000 })
   expect(await store.load(counter, [match])).toMatchObject({ state: 1 })
+})
+
+test('a searchable field that was never stored can become clear', async () => {
+  allowWarnings('TETRALOG_DECLARATION')
+  const open = await releases()
+  await (await open(SEARCHABLE)).append(OTHER)
+  await (await open(CLEAR)).append(ADA, { unless: { match } })
+  await expect((await open(CLEAR)).append(ADA, { unless: { match } })).rejects.toMatchObject(FAILED)
+  await (await open(SEARCHABLE)).append(ADA)
+  await expectRefusedEverywhere(await open(CLEAR))
+})
+
+describe('while a new clear field is being checked', () => {
+  allowWarnings('TETRALOG_DECLARATION')
+
+  /** Holds the check back at the oldest event, which has a subject of its own. */
+  async function checking(payload: object) {
+    const open = await releases()
+    const oldest = { entity: 'oldest', fact, payload }
+    await (await open(SECRET)).append([oldest, ...Array(1500).fill(OTHER)])
+    let finish = (): void => {}
+    const held = new Promise<void>((resolve) => {
+      finish = resolve
+    })
+    const { fetch } = KeyCache.prototype
+    const spy = vi.spyOn(KeyCache.prototype, 'fetch').mockImplementation(async function (
+      this: KeyCache,
+      ...args
+    ) {
+      if ([...(args[0] as Iterable<string>)].includes('oldest')) await held
+      return fetch.apply(this, args)
+    })
+    onTestFinished(() => {
+      finish()
+      spy.mockRestore()
+    })
+    return { store: await open(CLEAR), finish }
+  }
+
+  test('conditions, folds and rules wait, and appends keep their order', async () => {
+    const { store, finish } = await checking({})
+    const all = Promise.all([
+      store.append(ADA, { unless: { match } }),
+      store.append(OTHER),
+      store.load(counter, [{ ...match, entity: 'nobody' }]),
+      store.execute(counter, [{ fact, payload: { handle: 'bob' } }], () => OTHER),
+      store.retention.set({ name: 'rule', match, maxAgeMs: 3_600_000 }),
+    ])
+    finish()
+    const [first, second, loaded] = await all
+    expect([first.lastPosition, second.lastPosition, loaded.state]).toEqual([1501, 1502, 0])
+  })
+
+  test('they are refused if an event turns out to have it encrypted', async () => {
+    const { store, finish } = await checking(match.payload)
+    const refused = [
+      store.append(ADA, { unless: { match } }),
+      store.load(counter, [match]),
+      store.execute(counter, [match], () => ADA),
+      store.retention.set({ name: 'rule', match, maxAgeMs: 3_600_000 }),
+    ].map((call) => expect(call).rejects.toThrow(MISSES))
+    finish()
+    await Promise.all(refused)
+    expect(await store.head()).toBe(1500)
+  })
+
+  test('a signal or close() ends the wait', async () => {
+    const { store, finish } = await checking({})
+    const stop = new AbortController()
+    const aborted = [
+      store.append(ADA, { unless: { match }, signal: stop.signal }),
+      store.execute(counter, [match], () => ADA, { signal: stop.signal }),
+    ].map((call) => expect(call).rejects.toThrow())
+    stop.abort()
+    await Promise.all(aborted)
+    expect(await store.append(OTHER)).toMatchObject({ lastPosition: 1501 })
+    const ended = [store.append(ADA, { unless: { match } }), store.load(counter, [match])].map(
+      (call) => expect(call).rejects.toMatchObject({ code: 'ERR_CLOSED' }),
+    )
+    const closed = store.close()
+    await Promise.all(ended)
+    finish()
+    await closed
+  })
 })
 
 test('a check that fails is no finding, and only filters on the new field depend on it', async () => {

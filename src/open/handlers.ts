@@ -148,6 +148,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(declarationCalls.DECLARE_PERSONAL, ({ declaration }, request) =>
     declaration.declare(request),
   ),
+  handle(declarationCalls.ENCRYPT_DROPPED, ({ declaration }, field) =>
+    declaration.encryptDropped(field),
+  ),
   handleOnce(declarationCalls.STOP_ENCRYPTING, ({ declaration }, fact, effect) =>
     declaration.end(fact, effect),
   ),

@@ -70,21 +70,27 @@ export function retentionOf(context: StoreContext): Retention {
   }
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
-    const match = session.personal?.forWriter(named.match, 'rule.match', 'a retention rule')
+    const match = session.personal?.forWriter(
+      named.match,
+      'rule.match',
+      'a retention rule',
+      'waits',
+    )
     session.declarations?.onFilters?.(match ?? named.match)
     const checked = match === undefined ? named : { ...named, match }
     // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalidFilters(session, checked.match)
+    const whenChecked = () => session.declarations?.whenChecked(checked.match, 'rule.match')
     if (boolean(dryRun, 'options.dryRun')) {
-      await order.run(async () => {})
+      await order.run(async () => whenChecked())
       return { events: await writer.call(RULE_DRY_RUN, checked) }
     }
     // The rule must take into account projections that are still starting.
     const begun = Promise.allSettled([...ownProjections].map(({ begun }) => begun))
     const result = await change(checked.name, () =>
-      begun.then(() => writer.call(SET_RULE, checked)),
+      begun.then(whenChecked).then(() => writer.call(SET_RULE, checked)),
     )
     // The rule is set by now, so a failure of this check, as when the store has closed, must not fail the call.
     await warnOfTimers(context, checked).catch(() => {})

@@ -1,8 +1,10 @@
 // Declares the writer calls for a store's declaration of personal data.
-import type { Findings } from '../../log/read/declaration-history.js'
+import type { FactField, Findings } from '../../log/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { Range } from './ranges.js'
+
+export const ARGUMENT = 'options.encryption.personal'
 
 export interface DeclareRequest extends Findings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
@@ -17,6 +19,15 @@ export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {
   writes: 'checkpoint',
   decides: true,
   since: 7,
+}
+
+/** A limited token may call this too, because it only confirms what the newest version declares. */
+export const ENCRYPT_DROPPED: CallDeclaration<FactField, void> = {
+  name: 'encryptDropped',
+  action: 'Encrypting a field that was clear',
+  right: 'append',
+  writes: 'checkpoint',
+  decides: true,
 }
 
 export const STOP_ENCRYPTING: CallDeclaration<string, void> = {

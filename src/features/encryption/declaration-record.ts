@@ -13,19 +13,19 @@ import { Mutex } from '../../base/loop/mutex.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import type { WriterContext } from '../../log/context.js'
 import { appendAsWriter } from '../../log/own-append.js'
-import type { DeclarationHistory } from '../../log/read/declaration-history.js'
+import type { DeclarationHistory, FactField } from '../../log/read/declaration-history.js'
 import { checkDeclarations } from '../../log/read/declarations.js'
 import { checkStrings } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
 import { deletionReading } from '../deletion/deletions.js'
-import type { DeclareRequest } from './declaration-calls.js'
+import { ARGUMENT, type DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
+import { checkFirstEncrypted } from './tightening.js'
 
 /** The addon looks for this name too, in `first_declaration()`. */
 export const DECLARATION = 'personal'
-export const ARGUMENT = 'options.encryption.personal'
 /** Every client receives the history when it connects. */
 const MAX_BYTES = 1 << 20
 
@@ -78,7 +78,7 @@ export class DeclarationRecord {
   }
 
   async declare({ facts: given, isChecked, ...findings }: DeclareRequest): Promise<void> {
-    for (const kind of ['encrypted', 'clear', 'unchecked'] as const) {
+    for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked'] as const) {
       const fields = findings[kind] ?? []
       if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
       for (const one of fields) checkStrings(one, kind)
@@ -92,6 +92,18 @@ export class DeclarationRecord {
     const enforcing = this.#enforceAfterPending().catch(() => {})
     // The program's own appends may be waiting behind a long call, or for these findings to be recorded.
     if (facts.size > 0 && context.queue.size === 0) await enforcing
+  }
+
+  /** Records that an append is about to encrypt a field which a newer version has removed from `except`. */
+  async encryptDropped(given: FactField): Promise<void> {
+    if (!Array.isArray(given)) throw invalidArgument('field', 'must be an array')
+    const [fact = '', field = ''] = checkStrings(given, 'field')
+    await this.reload()
+    if (!this.#history.mayTrack(fact, field)) return
+    if (this.#history.versionsOf(fact).at(-1)?.except.includes(field))
+      throw invalidArgument(ARGUMENT, `encrypts '${field}', which a newer declaration leaves clear`)
+    await checkFirstEncrypted(this.#context(), [fact, field])
+    await this.declare({ facts: {}, encrypted: [[fact, field]] })
   }
 
   async end(fact: string, effect: Effect): Promise<void> {

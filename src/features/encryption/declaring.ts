@@ -8,10 +8,15 @@ import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Findings } from '../../log/read/declaration-history.js'
-import { DECLARE_PERSONAL, STOP_ENCRYPTING } from './declaration-calls.js'
-import { ARGUMENT } from './declaration-record.js'
+import { clearNames } from '../../log/read/declarations.js'
+import {
+  ARGUMENT,
+  DECLARE_PERSONAL,
+  ENCRYPT_DROPPED,
+  STOP_ENCRYPTING,
+} from './declaration-calls.js'
 import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
-import { checkInBackground, checkLoosening } from './loosening.js'
+import { checkInBackground, checkLoosening, doubtfulFields } from './loosening.js'
 import { checkTightening } from './tightening.js'
 
 /**
@@ -39,15 +44,17 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     listedIn: session.health.failingTasks,
   })
   let findings: Findings | undefined
+  let hasDoubts = doubtfulFields(declarations.history, own).length > 0
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
-      if (history.declaring(own) === history) return Number.POSITIVE_INFINITY
+      if (!hasDoubts && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
       findings ??= await checkLoosening(store)
       const facts = Object.fromEntries(own)
       await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
       findings = undefined
+      hasDoubts = false
     } catch (error) {
       if (session.closed) task.stop()
       else if (!isUnknownCall(error)) throw error
@@ -68,11 +75,17 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   void task.run(record, pauseMs)
 }
 
-/** Tells the store before this process encrypts a field that the newest version leaves clear, so that its filters are refused. */
+/** Tells the store before this process encrypts a field that another version leaves clear, so that its filters are refused. */
 function recordContestedFields({ queue, writer, maySaveState }: StoreContext): void {
   queue.declarations.onContested = async (found) => {
+    const [[fact, field], { history }] = [found, queue.declarations]
+    const newest = history.versionsOf(fact).at(-1)
+    if (newest !== undefined && !clearNames(newest).includes(field))
+      return writer.call(ENCRYPT_DROPPED, found).catch((error: unknown) => {
+        // An earlier release cannot record it. That is harmless as long as no filter relies on the record.
+        if (!isUnknownCall(error) || history.trackedFieldsOf(fact).includes(field)) throw error
+      })
     if (maySaveState) return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })
-    const [fact, field] = found
     throw invalidArgument(
       `${memberPath(ARGUMENT, [fact])}.except`,
       `lacks '${field}', which the store's declaration leaves clear. Filters of other processes would miss this event, and this token may not tell the store so: list the field in except, or leave it out of the event`,

@@ -7,14 +7,19 @@ import { isTemporary, Task } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { FactField, Findings } from '../../log/read/declaration-history.js'
-import { clearNames, namesOf, searchableNames } from '../../log/read/declarations.js'
+import type { DeclarationHistory, FactField, Findings } from '../../log/read/declaration-history.js'
+import {
+  clearNames,
+  type Declarations,
+  namesOf,
+  searchableNames,
+} from '../../log/read/declarations.js'
 import { findEncrypted } from '../../log/read/encrypted-fields.js'
+import { mixedFieldsOf } from '../../log/read/mixed-fields.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
-import { DECLARE_PERSONAL } from './declaration-calls.js'
-import { ARGUMENT } from './declaration-record.js'
+import { ARGUMENT, DECLARE_PERSONAL } from './declaration-calls.js'
 import { CODE } from './declaration-warnings.js'
 
 /** How many events of a fact are decrypted while the store opens. */
@@ -52,14 +57,36 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
       findings[found].push(...names.map((name) => [fact, name] as const))
     }
   }
-  return findings
+  const tracked = doubtfulFields(history.declaring(own, true).withFindings(findings), own)
+  for (const [fact, field] of tracked) {
+    const found = await checkNewest(session, fact, [field]).catch(() => 'unchecked' as const)
+    if (found !== 'clear') findings[found].push([fact, field])
+  }
+  return { ...findings, tracked }
+}
+
+/**
+ * Returns the clear fields of a process that other versions encrypt, although no event is known to have them encrypted. A
+ * rollback checks them at each start, because 0.3.0 may have run the newer version without recording what it encrypted.
+ */
+export function doubtfulFields(history: DeclarationHistory, own: Declarations): FactField[] {
+  return [...own].flatMap(([fact, declared]) => {
+    const mixed = mixedFieldsOf(history, fact, declared, true)
+    const newest = history.versionsOf(fact).at(-1) ?? declared
+    const settled = history.trackedFieldsOf(fact).filter((field) => newest.except.includes(field))
+    return declared.except
+      .filter(
+        (field) => mixed.has(field) && history.mayTrack(fact, field) && !settled.includes(field),
+      )
+      .map((field) => [fact, field] as const)
+  })
 }
 
 async function checkNewest(
   session: Session,
   fact: string,
   names: readonly string[],
-): Promise<keyof Findings> {
+): Promise<'encrypted' | 'clear' | 'unchecked'> {
   const window = { backwards: true, decrypt: false, limit: EVENTS_AT_START + 1 }
   let [count, oldest] = [0, -1]
   for await (const { position } of new LogQuery(session, [{ fact: [fact] }], window))
@@ -115,8 +142,10 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
   }
   const checkAll = async (): Promise<number> => {
     const errors: unknown[] = []
+    declarations.hasCheckFailed = false
     for (const one of declarations.history.unchecked)
       if (isOpen(one)) await check(one).catch((error: unknown) => errors.push(error))
+    declarations.hasCheckFailed = errors.length > 0
     if (errors.length > 0) throw errors[0]
     return Number.POSITIVE_INFINITY
   }

@@ -1,21 +1,38 @@
-// A new version that encrypts a field would hide it from the saved filters on that field.
+// Encrypting a field would hide it from the saved filters on that field. A version that only removes one from `except` may
+// have dropped it from its events too, so there it is the first append with that field that is refused.
 
 import { hasCode, invalidArgument, isStateLost } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
+import type { DeclarationHistory, FactField } from '../../log/read/declaration-history.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { PersonalData } from '../../log/read/personal.js'
 import { decodeRecord } from '../../log/state/records.js'
 import { ruleRecords } from '../../log/state/rule-records.js'
-import { ARGUMENT } from './declaration-record.js'
+import { ARGUMENT } from './declaration-calls.js'
 
+type Context = Pick<StoreContext, 'queue' | 'session' | 'state'>
 type SavedFilters = readonly [owner: string, filters: readonly CheckedFilter[]]
 
 /** Rejects if this process's declaration is the first to encrypt a field that a rule, consumer or SQL projection filters on. */
 export async function checkTightening(store: StoreContext): Promise<void> {
   const { own, history } = store.queue.declarations
   if (history.includes(own)) return
+  await refuseHidden(store, history, new PersonalData(own, history.declaring(own, true)))
+}
+
+/** Rejects if such a filter would miss the first event that has this field encrypted. */
+export function checkFirstEncrypted(store: Context, found: FactField): Promise<void> {
+  const { history } = store.queue.declarations
+  const after = new PersonalData(new Map(), history.withFindings({ encrypted: [found] }))
+  return refuseHidden(store, history, after)
+}
+
+async function refuseHidden(
+  store: Context,
+  history: DeclarationHistory,
+  after: PersonalData,
+): Promise<void> {
   const before = new PersonalData(new Map(), history)
-  const after = new PersonalData(own, history.declaring(own))
   for (const [owner, filters] of await savedFilters(store)) {
     const field = before.encryptedFieldOf(filters) ? undefined : after.encryptedFieldOf(filters)
     if (field === undefined) continue
@@ -24,7 +41,7 @@ export async function checkTightening(store: StoreContext): Promise<void> {
   }
 }
 
-async function savedFilters({ session, state }: StoreContext): Promise<SavedFilters[]> {
+async function savedFilters({ session, state }: Context): Promise<SavedFilters[]> {
   const saved: SavedFilters[] = []
   try {
     for (const { name, match } of await ruleRecords(session, state).readable())

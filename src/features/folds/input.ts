@@ -377,16 +377,16 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
 
 /**
  * Returns the input for a caller's filters. Values of searchable fields are replaced by their blind index entries here.
+ * Whoever reads it must wait for unchecked fields.
  */
 export function matchInputOf<E extends EventType>(
   context: StoreContext,
   given: readonly CheckedFilter[],
   inputOptions: InputOptions,
-  mixed?: 'waits',
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  const filters = personal?.blind(input.filters, 'over', mixed) ?? input.filters
+  const filters = personal?.blind(input.filters, 'over', 'waits') ?? input.filters
   context.session.declarations?.onFilters?.(filters)
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =

@@ -18,6 +18,8 @@ import { type PayloadField, parsedValue } from './payload-fields.js'
 export interface OwningAppend {
   /** Set if a key lookup or search failed. The append is then rejected with this error, unless it is a duplicate. */
   refusal?: unknown
+  /** The option `signal`, which is validated together with the other options. */
+  signal?: AbortSignal | undefined
 }
 
 interface Search {
@@ -31,6 +33,7 @@ export class EncryptedConditions {
   readonly #packer: Packer
   readonly #declarations: KnownDeclarations
   #searches: Search[] = []
+  #unchecked: (Search & { readonly argument: string })[] = []
   #owner: OwningAppend = {}
   /** The filters in the conditions of the append that is being packed. */
   #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
@@ -44,6 +47,11 @@ export class EncryptedConditions {
   /** Whether the buffer contains searches. If so, it must not be handed over until `skipErased()` has resolved. */
   get hasSearches(): boolean {
     return this.#searches.length > 0
+  }
+
+  /** Whether the buffer must not be handed over until `awaitChecks()` has resolved. */
+  get hasUnchecked(): boolean {
+    return this.#unchecked.length > 0
   }
 
   /** Whether a condition of the append that is being packed looks at payloads. */
@@ -60,6 +68,7 @@ export class EncryptedConditions {
 
   discardFrom(at: number): void {
     while ((this.#searches.at(-1)?.afterAt ?? -1) >= at) this.#searches.pop()
+    while ((this.#unchecked.at(-1)?.afterAt ?? -1) >= at) this.#unchecked.pop()
   }
 
   /** Takes the filters of a condition as they are packed. */
@@ -70,6 +79,25 @@ export class EncryptedConditions {
       this.#filters.push({ filter, argument })
       this.#asksForFields ||= filter.payload !== undefined
     }
+  }
+
+  addIfUnchecked(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
+    if (this.#declarations.personal?.hasUnchecked(filters))
+      this.#unchecked.push({ filters, afterAt, argument, owner: this.#owner })
+  }
+
+  /** Waits until the stored events were checked for new clear fields, and fails the appends whose conditions would miss some. */
+  async awaitChecks(): Promise<void> {
+    for (const { filters, afterAt, argument, owner } of this.#unchecked) {
+      await this.#declarations
+        .whenChecked(filters, argument, owner.signal)
+        .catch((error: unknown) => {
+          owner.refusal ??= error
+          this.#packer.view.setFloat64(afterAt, Number.MAX_SAFE_INTEGER, true)
+          this.#searches = this.#searches.filter((search) => search.afterAt !== afterAt)
+        })
+    }
+    this.#unchecked = []
   }
 
   /**

@@ -113,11 +113,11 @@ export class EnvelopePacker {
   }
 
   /**
-   * Whether the buffer contains plaintext or searches. If so, it must not be handed over until `sealAll()` has
+   * Whether the buffer contains plaintext, searches or conditions on unchecked fields. If so, it must not be handed over until `sealAll()` has
    * resolved.
    */
   get hasUnsealed(): boolean {
-    return this.#unsealed.length > 0 || this.conditions.hasSearches
+    return this.#unsealed.length > 0 || this.conditions.hasSearches || this.conditions.hasUnchecked
   }
 
   /** The tags that the event gets for the blind index, if its fact is declared. */
@@ -153,6 +153,7 @@ export class EnvelopePacker {
 
   addCondition(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
     this.conditions.add(filters, afterAt, argument)
+    if (!this.isSynchronous) this.conditions.addIfUnchecked(filters, afterAt, argument)
     if (this.isSynchronous && this.conditions.hasSearches) throw mayWait(argument)
   }
 
@@ -324,6 +325,7 @@ export class EnvelopePacker {
    * unusable, the plaintext is wiped and its append is made to fail. Nothing may be packed until this resolves.
    */
   async sealAll(): Promise<void> {
+    if (this.conditions.hasUnchecked) await this.conditions.awaitChecks()
     await Promise.all([this.#sealWaiting(), this.conditions.skipErased()])
   }
 

@@ -34,6 +34,8 @@ export interface Findings {
   readonly clear?: readonly FactField[]
   /** There were too many events to read while the store opened, or a read failed. */
   readonly unchecked?: readonly FactField[]
+  /** The other findings cover all events with these fields, although some version encrypts them. */
+  readonly tracked?: readonly FactField[]
 }
 
 const ENDED = -1
@@ -54,14 +56,22 @@ export class DeclarationHistory {
   readonly inForce: Declarations
   readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
+  /** This is beside the facts, so that 0.3.0 drops it with any change. That release encrypts without recording it. */
+  readonly #tracked: readonly FactField[]
 
   constructor(text = '') {
-    const { revision = 0, facts = [] } = (text === '' ? {} : parseJson(text)) as {
+    const {
+      revision = 0,
+      facts = [],
+      tracked = [],
+    } = (text === '' ? {} : parseJson(text)) as {
       revision?: number
+      tracked?: FactField[]
       facts?: [string, FactHistory][]
     }
     this.text = text
     this.#revision = revision
+    this.#tracked = tracked
     this.#facts = new Map(facts)
     this.inForce = new Map(
       facts.flatMap(([fact, { versions, current }]) =>
@@ -112,6 +122,25 @@ export class DeclarationHistory {
     )
   }
 
+  /** The fields that one version leaves clear and another encrypts, but that no event is known to have encrypted. */
+  trackedFieldsOf(fact: string): string[] {
+    return this.#tracked.flatMap(([one, field]) =>
+      one === fact && this.mayTrack(fact, field) ? [field] : [],
+    )
+  }
+
+  /** A renamed field is left out, because a finding covers only one name. So is one that a program is about to search. */
+  mayTrack(fact: string, field: string): boolean {
+    const versions = this.activeVersionsOf(fact)
+    return (
+      versions
+        .findLast((one) => [...one.except, ...one.searchable].includes(field))
+        ?.except.includes(field) === true &&
+      !this.encryptedFieldsOf(fact).includes(field) &&
+      !versions.some(({ formerly = {} }) => Object.entries(formerly).flat(2).includes(field))
+    )
+  }
+
   /** Whether every one of these declarations is a version of its fact. */
   includes(declarations: Declarations): boolean {
     return [...declarations].every(([fact, declared]) => this.#indexOf(fact, declared) >= 0)
@@ -125,9 +154,17 @@ export class DeclarationHistory {
 
   /**
    * Returns the history after a process has declared these facts, or this one if that changes nothing. `isChecked` says that
-   * the process checks all events of those that were ended, so that `withFindings()` will get all their encrypted fields.
+   * the process checks all events of those that were ended, so that `withFindings()` will get all their encrypted fields,
+   * and that it records which clear fields it encrypts.
    */
   declaring(declarations: Declarations, isChecked = false): DeclarationHistory {
+    const dropped = [...declarations].flatMap(([fact, declared]) => {
+      const versions = this.#indexOf(fact, declared) < 0 ? this.activeVersionsOf(fact) : []
+      return (versions.at(-1)?.except ?? [])
+        .filter((field) => !declared.except.includes(field))
+        .filter((field) => !versions.some(({ searchable }) => searchable.includes(field)))
+        .map((field) => [fact, field] as const)
+    })
     return this.#with(
       [...declarations].map(([fact, declared]) => {
         const [known, current] = [this.versionsOf(fact), this.#indexOf(fact, declared)]
@@ -142,10 +179,18 @@ export class DeclarationHistory {
         const forgotten = all.length - versions.length
         return [fact, { ...next, ...(retired && { retired: retired - forgotten }) }]
       }),
+      isChecked
+        ? [...this.#tracked, ...dropped]
+        : this.#tracked.filter(([fact]) => !declarations.has(fact)),
     )
   }
 
-  withFindings({ encrypted = [], unchecked = [], clear = [] }: Findings): DeclarationHistory {
+  withFindings({
+    encrypted = [],
+    unchecked = [],
+    clear = [],
+    tracked = [],
+  }: Findings): DeclarationHistory {
     return this.#with(
       [...this.#facts].map(([fact, before]) => {
         const fieldsIn = (list: readonly FactField[]) =>
@@ -160,20 +205,35 @@ export class DeclarationHistory {
         }
         return [fact, changes]
       }),
+      [...this.#tracked, ...tracked],
     )
   }
 
   ending(fact: string, hasEnvelopes: boolean): DeclarationHistory {
-    return this.#with([[fact, { current: hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES }]])
+    return this.#with(
+      [[fact, { current: hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES }]],
+      this.#tracked.filter(([one]) => one !== fact),
+    )
   }
 
-  #with(given: readonly [string, Partial<FactHistory>][]): DeclarationHistory {
+  #with(
+    given: readonly [string, Partial<FactHistory>][],
+    fields: readonly FactField[],
+  ): DeclarationHistory {
+    const tracked = [...new Map(fields.map((one) => [stringifyJson(one), one])).values()]
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
     )
-    if (changes.every(([fact, next]) => isDeepStrictEqual(this.#facts.get(fact), next))) return this
+    const isSame = changes.every(([fact, next]) => isDeepStrictEqual(this.#facts.get(fact), next))
+    if (isSame && isDeepStrictEqual(tracked, this.#tracked)) return this
     const facts = [...new Map([...this.#facts, ...changes])]
-    return new DeclarationHistory(stringifyJson({ revision: this.#revision + 1, facts }))
+    return new DeclarationHistory(
+      stringifyJson({
+        revision: this.#revision + 1,
+        facts,
+        ...(tracked.length > 0 && { tracked }),
+      }),
+    )
   }
 
   /** Adds the subject of newer versions, and what they protect and index, so that the restart of an outdated process undoes none of that. */

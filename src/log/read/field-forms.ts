@@ -13,8 +13,8 @@ import { mixedFieldsOf } from './mixed-fields.js'
 export type FieldForm = 'clear' | 'unchecked' | 'searchable' | 'mixed' | 'encrypted'
 
 /**
- * A reader that encrypts nothing itself `trustsNewest`. So the restart of an older release, which does not know a new clear
- * field, does not stop it. If that release encrypts such a field, it records that.
+ * A reader that encrypts nothing itself `trustsNewest`. So it is not stopped by a release that lacks a clear field,
+ * whether that is older or has dropped it. If that release encrypts such a field, it records that first.
  */
 export type FormOf = (field: string, trustsNewest: boolean) => FieldForm
 
@@ -45,8 +45,13 @@ function formsOfDeclared(
   const searchable = searchableNames(declared)
   const trusted = clearInNewest(history, fact)
   const unchecked = history.unchecked.flatMap(([one, field]) => (one === fact ? [field] : []))
+  const tracked = history.trackedFieldsOf(fact)
   return (field, trustsNewest) => {
-    if (!(trustsNewest && trusted.includes(field))) {
+    const isTrusted = trustsNewest
+      ? trusted.includes(field) ||
+        (tracked.includes(field) && (clear.includes(field) || !searchable.includes(field)))
+      : tracked.includes(field) && clear.includes(field)
+    if (!isTrusted) {
       const isEncrypted = !clear.includes(field)
       if (isEncrypted && searchable.includes(field)) return 'searchable'
       if (mixed.has(field)) return 'mixed'

@@ -1,11 +1,14 @@
 // The declarations of personal data that an open store follows: its own, and for all other facts the stored ones. Those
 // can change at any time.
 
-import { invalidArgument } from '../../base/errors.js'
+import { closed, invalidArgument } from '../../base/errors.js'
+import { wait } from '../../base/platform.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations } from './declarations.js'
 import type { CheckedFilter } from './filter.js'
 import { type BlindIndex, PersonalData } from './personal.js'
+
+const POLL_MS = 20
 
 export class KnownDeclarations {
   history = new DeclarationHistory()
@@ -20,10 +23,13 @@ export class KnownDeclarations {
   onPlaintext: ((fact: string) => void) | undefined
   /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
-  /** For each fact that has any, the fields that this process encrypts, while newer ones trust their filters on them. */
+  /** For each fact that has any, the fields that this process encrypts, while other versions leave them clear. */
   contested = new Map<string, readonly string[]>()
   /** Records that an event has a contested field. The event waits for that, and is refused if it fails. */
   onContested: ((found: FactField) => Promise<void>) | undefined
+  /** Whether this process's last attempt to check the stored events for a field has failed. */
+  hasCheckFailed = false
+  isClosing = false
   #index: BlindIndex | undefined
   readonly #listeners = new Set<() => void>()
 
@@ -47,6 +53,20 @@ export class KnownDeclarations {
   watch(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)
+  }
+
+  /** Waits until the stored events were checked for the fields of filters. Rejects if the filters cannot be used then. */
+  async whenChecked(
+    filters: readonly CheckedFilter[],
+    argument: string,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    while (this.personal?.hasUnchecked(filters) && !this.hasCheckFailed) {
+      if (this.isClosing) throw closed()
+      signal?.throwIfAborted()
+      await wait(POLL_MS)
+    }
+    this.personal?.blind(filters, argument)
   }
 
   /**
@@ -92,7 +112,12 @@ export class KnownDeclarations {
     for (const [fact, declared] of this.personal?.facts ?? []) {
       const known = [...clearNames(declared), ...history.encryptedFieldsOf(fact)]
       const newest = history.versionsOf(fact).at(-1) ?? declared
-      const fields = clearNames(newest).filter((name) => !known.includes(name))
+      const dropped = history
+        .activeVersionsOf(fact)
+        .flatMap(({ except }) => except.filter((name) => history.mayTrack(fact, name)))
+      const fields = [...new Set([...clearNames(newest), ...dropped])].filter(
+        (name) => !known.includes(name),
+      )
       if (fields.length > 0) this.contested.set(fact, fields)
     }
   }

@@ -47,7 +47,7 @@ const MAX_COMBINATIONS = 256
 
 /**
  * What a caller does about fields that stored events may have encrypted. It passes a list to collect them, and checks the
- * events itself. Or it `waits` until unchecked fields are checked, as a follower does.
+ * events itself. Or it `waits` until unchecked fields are checked.
  */
 export type OnMixed = MixedField[] | 'waits'
 

@@ -6,6 +6,7 @@ import {
   bucketReason,
   coded,
   forbiddenIfLimited,
+  hasCode,
   invalidArgument,
   overloaded,
 } from '../../base/errors.js'
@@ -21,6 +22,7 @@ import {
   type PlannedErasure,
   READ_BINDING,
 } from '../../features/encryption/calls.js'
+import { ENCRYPT_DROPPED } from '../../features/encryption/declaration-calls.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf } from '../../log/append/packed.js'
@@ -143,6 +145,15 @@ interface Entries {
   readonly keyed: Uint8Array
 }
 
+/** The refusal to encrypt a field names a consumer or rule, which may be that of another tenant. */
+function withoutOwners(error: unknown): never {
+  if (!hasCode(error, 'ERR_INVALID_ARGUMENT')) throw error
+  throw invalidArgument(
+    'events',
+    'would encrypt a field that other programs filter on: list it in except, or leave it out',
+  )
+}
+
 /** The messages of a bucket name its URL, and the hosts that use it. */
 function withoutDetails(error: unknown): never {
   const reason = bucketReason(error)
@@ -209,6 +220,7 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
         return whole.call(BIND_VAULT, change)
       },
     ],
+    [ENCRYPT_DROPPED, (field) => whole.call(ENCRYPT_DROPPED, field).catch(withoutOwners)],
     // A limited token saves no state, so it cannot have lost any.
     [REFUSE_LOST_STATE, async () => {}],
   ])

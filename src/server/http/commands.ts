@@ -35,6 +35,8 @@ export async function sendFoldEvents(call: Call): Promise<void> {
   const after = integer(body.after ?? -1, 'after', -1, Number.MAX_SAFE_INTEGER)
   const partial = boolean(body.partial ?? false, 'partial')
   const key = idempotencyKeyOfCommand(body.command, entity, 'command')
+  if (filters !== undefined)
+    await context.queue.declarations.whenChecked(filters, 'over', exchange.signal)
   const asOf = await endOfRead(call, body.asOf, entity === undefined ? after : -1)
   // A decision that appends nothing is never checked by the writer, so it must not be made on a stale node.
   exchange.session?.refuseIfStale(key !== undefined)
