@@ -141,6 +141,39 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
     })
   })
 
+  test.each([
+    ['this release', Store],
+    ['that release', undefined],
+  ])(
+    'a clear field that %s drops is usable until that release encrypts it',
+    async (_, dropping) => {
+      allowWarnings('TETRALOG_DECLARATION')
+      const folder = temporaryFolder()
+      const older: typeof Store = createRequire(import.meta.url)(
+        join(folderOf('fc519dbe'), 'dist/index.js'),
+      ).Store
+      const match = { fact: 'shipped', payload: { city: 'Hull' } }
+      const append = async (
+        release: typeof Store,
+        except: string[],
+        payload: object,
+        options = {},
+      ) => {
+        await using vault = await release.open(join(folder, 'vault'))
+        const encryption = { keys, vault, personal: { shipped: { subject: 'entity', except } } }
+        await using store = await release.open(join(folder, 'store'), { encryption } as never)
+        return await store.append({ entity: 'order', fact: 'shipped', payload }, options)
+      }
+      const rolledBack = () => append(Store, ['city'], {}, { unless: { match } })
+      await rolledBack()
+      await append(dropping ?? older, [], { street: 'High Street' })
+      expect(await rolledBack()).toMatchObject({ position: 2 })
+      await append(Store, [], {})
+      await append(older, [], match.payload)
+      await expect(rolledBack()).rejects.toThrow(/may miss/)
+    },
+  )
+
   /** Runs `work` in the earlier release, and returns a function that erases in this one. */
   async function upgraded(facts: object, work: (open: Opener) => Promise<unknown>, more = {}) {
     const folder = temporaryFolder()
