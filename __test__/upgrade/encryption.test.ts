@@ -155,8 +155,11 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
       }
     const older = createRequire(import.meta.url)(join(folderOf('fc519dbe'), 'dist/index.js'))
     await work(opener(older.Store, {}))
-    return (subject: string, options = {}) =>
-      opener(Store, options)(true, (store) => store.erase(subject))
+    return (subject: string, options = {}, before?: (store: Store) => Promise<unknown>) =>
+      opener(Store, options)(true, async (store) => {
+        await before?.(store)
+        return store.erase(subject)
+      })
   }
   type Opener = <T>(isDeclared: boolean, use: (store: Store) => Promise<T>) => Promise<T>
   const shipped = (entity: string) => ({ entity, fact: 'shipped', payload: { customer: entity } })
@@ -190,7 +193,9 @@ describe.runIf(isBuilt('fc519dbe'))('beside the release fc519dbe', () => {
       bucket: { url, deferPurge: true },
     })
     expect(await erase('a')).toEqual(erasure(1, 'bucket'))
-    expect(await erase('a', { bucket: { url, deferPurge: false } })).toEqual(erasure(0))
+    const purging = { bucket: { url, deferPurge: false } }
+    expect(await erase('a', purging)).toEqual(erasure(0, 'bucket'))
+    expect(await erase('a', purging, (store) => store.compact())).toEqual(erasure(0))
     expect(await erase('b')).toEqual(erasure(1))
   })
 
