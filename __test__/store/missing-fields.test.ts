@@ -219,6 +219,21 @@ describe("with onMissingField: 'fail'", () => {
     expect(countsIn(database)).toEqual({ 'show:1': 1 })
   })
 
+  test('in an encrypting store, the problem of a SQL projection names the field and the remedy', async () => {
+    const { store } = await encryptingStore({ ...STRICT, upcast: () => ({}) })
+    await store.append({ ...held({ seats: 1 }), encrypt: { subject: 'ada' } })
+    const projection = await counting(store, memoryDatabase(), { onRetry() {} })
+    onTestFinished(() => projection.close())
+    await expect
+      .poll(() => store.problems(), { timeout: 20_000 })
+      .toMatchObject([
+        {
+          code: 'PROJECTION_FAILING',
+          message: expect.stringMatching(/lacks payload\.seats.*supply the field in upcast/),
+        },
+      ])
+  })
+
   testOfWriter('a scenario fails instead of waiting for its consumer', async () => {
     const start = (store: Store) => store.consume('mail', {}, () => {})
     const scenario = given(held({ seats: 1 })).with({ ...STRICT, upcast: () => ({}), start })

@@ -27,7 +27,7 @@ import type { Handler } from './job.js'
 import { NewestDelivery } from './newest-delivery.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { Worker } from './pull/worker.js'
-import { newOwner } from './run/start.js'
+import { newOwner, pinnedStart } from './run/start.js'
 import { warnOfRules } from './timer-expiry.js'
 
 /** Validates the arguments, and resolves once the consumer is running or on standby. */
@@ -61,7 +61,8 @@ export async function consume(
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
     // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
-    const [start] = await Promise.all([present, context.order.settled()])
+    const [resolved] = await Promise.all([present, context.order.settled()])
+    const start = session.isRemote ? await pinnedStart(context, resolved) : resolved
     await warnOfRules(context, name, { filters, due: options.due })
     const holder = newOwner()
     const job = { context, name, filters, handler, newestDelivery, options, start, holder }

@@ -1,15 +1,15 @@
 // Decides whether a consumer may continue after its server was restored. It may unless its handler has had an event that
 // the log has lost, because the handler's effects would then be ahead of the log.
 
-import { isLogReplaced } from '../../base/error-data.js'
 import type { StoreContext } from '../../log/context.js'
-import type { RecordedEvent } from '../../types/index.js'
+import type { Checkpoint } from '../../types/index.js'
 import type { Handler } from './job.js'
 import { checkStart } from './run/start.js'
 
 export class NewestDelivery {
   readonly #context: StoreContext
-  #event: RecordedEvent | undefined
+  #position = -1
+  #checkpoint: Checkpoint | undefined
 
   constructor(context: StoreContext) {
     this.#context = context
@@ -19,16 +19,16 @@ export class NewestDelivery {
   noting(handler: Handler): Handler {
     if (!this.#context.session.isRemote) return handler
     return (event, delivery) => {
-      if (event.position > (this.#event?.position ?? -1)) this.#event = event
+      if (event.position > this.#position) {
+        this.#position = event.position
+        this.#checkpoint = event.checkpoint
+      }
       return handler(event, delivery)
     }
   }
 
   /** Rejects with ERR_CHECKPOINT_DIVERGED if the log lacks the newest event that the handler has had. */
   async refuseIfLost(): Promise<void> {
-    if (this.#event === undefined) return
-    await checkStart(this.#context, this.#event.checkpoint).catch((error: unknown) =>
-      isLogReplaced(error) ? this.refuseIfLost() : Promise.reject(error),
-    )
+    if (this.#checkpoint !== undefined) await checkStart(this.#context, this.#checkpoint)
   }
 }

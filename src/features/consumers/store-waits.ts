@@ -17,16 +17,19 @@ function willPass(error: TetralogError): boolean {
   switch (error.code) {
     case 'ERR_CALL_EXPIRED':
     case 'ERR_DISK_FULL':
-    case 'ERR_JOURNAL':
     case 'ERR_LOCKED':
     case 'ERR_MISSING_FIELD':
-    case 'ERR_OVERLOADED':
     case 'ERR_POISONED':
     case 'ERR_UNREACHABLE':
       return true
     case 'ERR_BUCKET':
       // Asking a store without a bucket for that durability is the program's mistake.
       return error.reason !== 'unconfigured' || error.written === true
+    case 'ERR_JOURNAL':
+      return error.reason !== 'missing'
+    case 'ERR_OVERLOADED':
+      // A handler can exceed a limit on pending bytes by itself, and would do so on every delivery.
+      return !error.pendingBytes
     case 'ERR_KEY':
       return error.reason === 'vault'
     case 'ERR_IO':
@@ -45,11 +48,16 @@ export function passingErrorIn(thrown: unknown): TetralogError | undefined {
   )
 }
 
-/** An event that lacks a field waits for another process, which should get it soon, so its pauses do not grow. */
-export const waitFor = (error: TetralogError): Deferral => ({
+/**
+ * Returns how the event at `position` waits. If it lacks a field itself, no handler has run, and another process should
+ * get it soon, so its pauses do not grow.
+ */
+export const waitFor = (error: TetralogError, position?: number): Deferral => ({
   retryAfterMs: FIRST_PAUSE_MS,
   waitsFor: impersonalSummary(error),
-  ...(error.code !== 'ERR_MISSING_FIELD' && { longestMs: LONGEST_PAUSE_MS }),
+  ...((error.code !== 'ERR_MISSING_FIELD' || error.position !== position) && {
+    longestMs: LONGEST_PAUSE_MS,
+  }),
 })
 
 export function warnOfWait(consumer: string, error: TetralogError): void {
@@ -66,4 +74,4 @@ export function warnOfWait(consumer: string, error: TetralogError): void {
 
 /** The `problem` of a consumer whose events wait. */
 export const waitProblem = (consumer: string, { reason, since }: StoreWait): string =>
-  `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this error has passed: ${reason}`
+  `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this has been resolved: ${reason}`

@@ -35,13 +35,13 @@ export function causeOf(error: unknown, event: RecordedEvent): 'permanent' | 'ev
 }
 
 /** Returns when to deliver an event again, if the error uses up no attempt. */
-export function deferralOf(error: unknown): Deferral | undefined {
+export function deferralOf(error: unknown, event: RecordedEvent): Deferral | undefined {
   if (isRetryLater(error)) {
     const { when } = error
     return typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
   }
   const passing = passingErrorIn(error)
-  return passing && waitFor(passing)
+  return passing && waitFor(passing, event.position)
 }
 
 export class FailureReports {

@@ -59,7 +59,7 @@ export interface Role<R extends Run> {
   /** Loads the saved state, and returns a function that starts the run. Nothing may be saved once `lost` is aborted. */
   prepare(lost: AbortSignal): Promise<() => R>
   standBy?(): Promise<void>
-  /** Called after the server was restored, before the name is asked for again. If it rejects, the ownership fails. */
+  /** Called after the server was restored, before the name is asked for again. A lasting error fails the ownership. */
   checkRestored?(): Promise<void>
   /** Called just before `begun` resolves. If it throws, the ownership fails. */
   onBegin?(): void
@@ -129,7 +129,10 @@ export class Ownership<R extends Run> {
   async #holdAgain(ask: Ask): Promise<void> {
     if (this.isClosing) return
     await this.#leave()
-    await this.#role.checkRestored?.()
+    await this.#task.retry(
+      async () => this.#role.checkRestored?.(),
+      (error) => isLogReplaced(error) || isTemporary(error),
+    )
     if (this.isClosing) return
     this.#lost = new AbortController()
     this.#hold(ask)

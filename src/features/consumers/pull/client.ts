@@ -177,7 +177,7 @@ async function deferIncomplete(
       const [error, [position, , leaseId]] = [thrown as TetralogError, grant]
       warnOfWait(name, error)
       events.delete(grant)
-      entries.push({ position, leaseId, action: 'defer', ...waitFor(error) })
+      entries.push({ position, leaseId, action: 'defer', ...waitFor(error, position) })
     }
   }
   if (entries.length === 0) return false

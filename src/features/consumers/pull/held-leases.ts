@@ -160,7 +160,7 @@ export class HeldLeases {
 
   /**
    * Sends entries, and retries on temporary errors. After any other error it gives up, so the events are redelivered.
-   * The worker then gets the same error from its next request for events.
+   * The worker meets the same error, or notices the restore, when it next asks for events.
    */
   async #settle(entries: readonly SettlementEntry[]): Promise<readonly EntryResult[]> {
     if (this.#task.isStopped) return []

@@ -61,7 +61,8 @@ export class Worker implements Consumer {
   readonly #task: Task
   readonly #alive = new KeepAlive()
   #status: PullStatus = { position: -1, live: false }
-  #state: 'new' | 'active' | 'standby' = 'new'
+  #state: 'new' | 'active' | 'standby' | 'restored' = 'new'
+  #refuseOtherLog: () => void
   #running = 0
   #onFree: (() => void) | undefined
   #ending: Promise<void> | undefined
@@ -90,6 +91,7 @@ export class Worker implements Consumer {
   private constructor(job: HandlerJob) {
     const { context, name, filters, options, holder } = job
     this.#job = job
+    this.#refuseOtherLog = context.session.guardLog()
     const { holding: id, host, pid } = holder
     this.#identity = {
       id,
@@ -140,6 +142,10 @@ export class Worker implements Consumer {
     const { order, due, attempts, leaseMs, retryDelayMs, durability } = options
     // An earlier release refuses `durability` even if it is undefined.
     const pull = { attempts, leaseMs, retryDelayMs, ...(durability && { durability }) }
+    // A restored server may have no record of the consumer. Otherwise a missing record means that it was deleted.
+    const isNew =
+      this.#state === 'new' ||
+      (this.#state === 'restored' && (await readRecord(context.state, name)) === undefined)
     try {
       await context.writer.call(due ? CREATE_TIMED : CREATE_CONSUMER, {
         name,
@@ -149,7 +155,7 @@ export class Worker implements Consumer {
         identity: this.#identity,
         pull,
         start,
-        worker: this.#state === 'new' ? 'new' : 'standby',
+        worker: isNew ? 'new' : 'standby',
       })
       this.#state = 'active'
     } catch (error) {
@@ -175,7 +181,7 @@ export class Worker implements Consumer {
         this.#task.succeeded()
       } catch (error) {
         if (signal.aborted) return
-        if (isLogReplaced(error)) await this.#afterRestore()
+        if (isLogReplaced(error)) this.#state = 'restored'
         else if (await this.#isDisplaced(error)) await this.#standBy()
         else if (isTemporary(error) || (this.#waitsForBucket && mayConfirmLater(error)))
           await this.#task.backOff(error)
@@ -184,10 +190,16 @@ export class Worker implements Consumer {
     }
   }
 
-  /** The restored server may have an earlier definition of the consumer, or none, so the worker joins again. */
-  async #afterRestore(): Promise<void> {
-    this.#state = 'standby'
-    await this.#job.newestDelivery.refuseIfLost()
+  /** A restore rejects only pending calls, and a worker that is busy or on standby may have none. So this throws for it. */
+  #refuseIfRestored(): void {
+    const refuseOtherLog = this.#refuseOtherLog
+    this.#refuseOtherLog = this.#job.context.session.guardLog()
+    try {
+      refuseOtherLog()
+    } catch (error) {
+      // The guard also throws if the token's limits have changed, which does not concern a new call.
+      if (isLogReplaced(error)) throw error
+    }
   }
 
   get #waitsForBucket(): boolean {
@@ -195,7 +207,9 @@ export class Worker implements Consumer {
   }
 
   async #rejoin(): Promise<void> {
-    await this.#task.sleep(RETRY_MS)
+    if (this.#state === 'restored') await this.#job.newestDelivery.refuseIfLost()
+    else await this.#task.sleep(RETRY_MS)
+    this.#refuseIfRestored()
     if (!this.#task.isStopped) await this.#join()
   }
 
@@ -220,6 +234,7 @@ export class Worker implements Consumer {
     }
     // Limit the number of results that are waiting to be reported.
     if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
+    this.#refuseIfRestored()
     const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
     const receive = { name, limit, waitMs, worker: this.#identity }
     const askedAt = context.time.now()
@@ -257,7 +272,7 @@ export class Worker implements Consumer {
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       tracked?.end()
-      const deferral = received.canDefer ? deferralOf(error) : undefined
+      const deferral = received.canDefer ? deferralOf(error, event) : undefined
       const text = textOf(error)
       const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
       if (!this.#handlers.end(delivery)) return

@@ -2,6 +2,7 @@
 // options, and saves the record with which the run starts.
 
 import { isUnknownCall } from '../../../base/error-data.js'
+import { isBucketUnavailable } from '../../../base/errors.js'
 import { hostname, pid, randomUUID, timeOrigin } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
@@ -163,6 +164,18 @@ export async function checkStart({ session }: StoreContext, start: FollowStart):
   const follower = new Follower(session, [], start)
   await follower.next()
   follower.close()
+}
+
+/**
+ * Turns a position into a checkpoint, if its event can be read. A restored server may lack the consumer's record, so the
+ * start is used again, and the same position could then skip new events.
+ */
+export async function pinnedStart(context: StoreContext, start: FollowStart): Promise<FollowStart> {
+  // An existing consumer ignores its start, and must not need the bucket for it.
+  const checkpoint = await checkpointOf(context, start).catch((error: unknown) =>
+    isBucketUnavailable(error) ? undefined : Promise.reject(error),
+  )
+  return typeof checkpoint === 'string' ? checkpoint : start
 }
 
 /** Returns the checkpoint with which a new or reset consumer starts. */
