@@ -176,3 +176,15 @@ test.each<[string, readonly string[]]>([
   expect(await run(blue, async () => {})).toEqual(contents)
   expect(readdirSync(blue).filter((name) => /clone|UNFINISHED/.test(name))).toEqual([])
 })
+
+test('an update that was killed makes no new store while the bucket is unmounted', async () => {
+  const { bucket, blue, run, contents } = await deployed(append)
+  writeFileSync(join(blue, 'UNFINISHED'), 'clone 1\n')
+  rmSync(join(blue, 'MANIFEST'))
+  const mount = bucket.takeAway()
+  mkdirSync(bucket.path)
+  for (const _ of [1, 2]) await failsAs('refused', () => bucket.open({}, blue))
+  rmSync(bucket.path, { recursive: true })
+  mount()
+  expect(await run(blue, async () => {})).toEqual(contents)
+})

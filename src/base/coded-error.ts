@@ -97,6 +97,8 @@ export class CodedError extends Error {
     this.written = written
     // Not enumerable, like the message, so that inspecting an error lists only the fields of its kind.
     Object.defineProperty(this, 'retryable', { value: retryable })
+    // The brand keeps the store's own text, to which a program may add personal data before it rethrows the error.
+    Object.defineProperty(this, ERROR_BRAND, { value: message })
     Object.assign(this, details)
   }
 
@@ -105,10 +107,6 @@ export class CodedError extends Error {
     if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
     return this === CodedError && isError(value) && ERROR_BRAND in value
     // biome-ignore-end lint/complexity/noThisInStatic: a subclass inherits this method
-  }
-
-  get [ERROR_BRAND](): boolean {
-    return true
   }
 
   // A getter of the prototype, so that inspecting an error does not list its name as a field.

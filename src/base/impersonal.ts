@@ -4,6 +4,7 @@
 import { constants } from 'node:os'
 import { causesOf } from './causes.js'
 import { CodedError, type ErrorCode } from './errors.js'
+import { ERROR_BRAND } from './signed-formats.js'
 
 /** Consumers save a summary with each waiting key. */
 const MAX_LENGTH = 600
@@ -89,8 +90,9 @@ function classOf(error: object): string | undefined {
   return undefined
 }
 
-function statusOf({ status, statusCode, response }: Record<string, unknown>): string | undefined {
-  const found = [status, statusCode, Object(response).status, Object(response).statusCode].find(
+function statusOf(error: Record<string, unknown>): string | undefined {
+  const [response, ofAws] = [Object(error.response), Object(error.$metadata).httpStatusCode]
+  const found = [error.status, error.statusCode, response.status, response.statusCode, ofAws].find(
     (one) => Number.isInteger(one) && one >= 100 && one <= 599,
   )
   return found && `HTTP status ${found}`
@@ -99,9 +101,8 @@ function statusOf({ status, statusCode, response }: Record<string, unknown>): st
 function plainMessageOf(error: object): string | undefined {
   if (!(error instanceof CodedError) || HAS_PLAIN_MESSAGE[error.code as ErrorCode] !== true)
     return undefined
-  // A program may add to a message before it rethrows the error. The stack still has the original.
-  const { message, stack } = error
-  return stack?.includes(`Error: ${message}\n`) ? message : undefined
+  const original: unknown = Reflect.get(error, ERROR_BRAND)
+  return typeof original === 'string' ? original : undefined
 }
 
 /** Describes an error and its causes in a sentence or more, without anything that could be personal. It never throws. */

@@ -149,7 +149,7 @@ const stoppedNode = (directory: string): string =>
   `${directory} is a node of a cluster that does not run, and changes go through the journal: start it ('tetralog serve' with --journal) and run this again, or pass the URL of a running node. 'tetralog journal leave' makes it an ordinary store permanently`
 
 export const unfinishedClone = (directory: string): string =>
-  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again, or 'tetralog restore' if that created it`
+  `${directory} has a clone that is not finished: wait for it, or run 'tetralog clone' again, or 'tetralog restore' if that created it. If it has a bucket, start its service`
 
 const MAY_BE_STORED = 'The change may have been stored anyway: check before you retry.'
 

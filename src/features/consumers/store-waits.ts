@@ -1,11 +1,12 @@
 // Decides which errors are the store's own and will pass. An event that meets one waits, and uses up no attempt.
 
 import { causesOf } from '../../base/causes.js'
-import { isLogReplaced } from '../../base/error-data.js'
+import { fromData, isLogReplaced } from '../../base/error-data.js'
 import { TetralogError } from '../../base/errors.js'
 import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
+import type { Session } from '../../log/read/session.js'
 import type { Deferral } from './run/retries.js'
 import type { StoreWait } from './state/key.js'
 
@@ -40,12 +41,31 @@ function willPass(error: TetralogError): boolean {
   }
 }
 
-/** Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery. */
-export function passingErrorIn(thrown: unknown): TetralogError | undefined {
+/**
+ * Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery.
+ * With a `session`, a timeout during an outage counts as that outage, because a handler may give up before the store does.
+ */
+export function passingErrorIn(thrown: unknown, session?: Session): TetralogError | undefined {
   if (isPermanent(thrown)) return undefined
-  return causesOf(thrown).find(
-    (one): one is TetralogError => one instanceof TetralogError && willPass(one),
-  )
+  const passingIn = (error: unknown): TetralogError | undefined => {
+    const causes = causesOf(error)
+    const own = causes.find((one) => one instanceof TetralogError && willPass(one))
+    return (
+      (own as TetralogError) ?? (session && causes.some(isTimeout) ? outageOf(session) : undefined)
+    )
+  }
+  const all = thrown instanceof AggregateError ? [...thrown.errors].map(passingIn) : []
+  return passingIn(thrown) ?? (all.includes(undefined) ? undefined : all[0])
+}
+
+const isTimeout = (error: object): boolean =>
+  error instanceof DOMException && error.name === 'TimeoutError'
+
+function outageOf({ health, keys }: Session): TetralogError | undefined {
+  const problem = health.problem ?? keys?.vaultProblem
+  if (problem === undefined) return undefined
+  const message = `A handler timed out while the store or its vault was unavailable. ${problem}`
+  return fromData({ code: 'ERR_UNREACHABLE', message, retryable: true }) as TetralogError
 }
 
 /**

@@ -79,6 +79,10 @@ export class KeyCache implements DataKeys {
     return this.#hasFollower() && this.#catchUps.served === this.#catchUps.requested
   }
 
+  get vaultProblem(): string | undefined {
+    return this.gate.store.session.health.problem
+  }
+
   #hasFollower(): boolean {
     try {
       this.#refuseOtherLog()

@@ -254,6 +254,8 @@ export interface ErrorKey {
 export interface DataKeys {
   /** Whether the vault is being followed, so that every erasure reaches the keys in use. */
   readonly isFollowing: boolean
+  /** Why the vault's server or journal cannot be reached. */
+  readonly vaultProblem: string | undefined
   /** Events of the store up to this position need not be checked for erasures. */
   readonly checkedUpTo: number
   /** Advances `checkedUpTo` in the background, if the vault is available. */

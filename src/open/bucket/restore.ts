@@ -1,4 +1,5 @@
 // Store.restore(), and the automatic restore when an empty directory is opened with a bucket.
+import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve, sep } from 'node:path'
 import { isRecord } from '../../base/describe.js'
@@ -13,7 +14,7 @@ import type { Selection } from '../../bucket/download.js'
 import type { Point, RestoredPoint } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { AsOf } from '../../bucket/plan.js'
-import { RESTORED_FILE, writeBucketRecord } from '../../log/bucket-record.js'
+import { BUCKET_FILE, RESTORED_FILE, writeBucketRecord } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import type { StoreContext } from '../../log/context.js'
 import { compareSince } from '../../log/proofs/since.js'
@@ -112,6 +113,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
       "is inside the store's directory, and would be lost with it: choose another disk",
     )
   if (!(await isVacant(path))) return
+  await refuseToForget(directory, location, options)
   const fill = async (job: RestoreJob): Promise<void> => {
     // Check before writing anything here, because another process may be about to create the store.
     if (!(await job.worker.link.call('hasBackup', options.create))) {
@@ -133,6 +135,19 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
   await fillForOpening(directory, options, () =>
     fillVacant(directory, OCCUPIED, () => withThread(bucket.location, options, fill)),
   ).catch((error: unknown) => Promise.reject(fromSystem(directory, error)))
+}
+
+/** The remains of an interrupted update prove that there is a store, so an empty bucket must not start a new one. */
+async function refuseToForget(
+  directory: string,
+  location: BucketLocation,
+  controls: RestoreControls,
+): Promise<void> {
+  if (!existsSync(join(directory, BUCKET_FILE))) return
+  if (await withThread(location, controls, (job) => job.worker.link.call('hasBackup', false)))
+    return
+  const message = `${directory} was interrupted while it restored its store, but ${location.label} has no backup. Check the URL, and mount the disk if it names a folder. To make a new store instead, empty the directory.`
+  throw bucketError('refused', message)
 }
 
 function asOfIn(given: unknown): AsOf {

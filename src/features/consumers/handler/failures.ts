@@ -10,6 +10,7 @@ import { queueMicrotask } from '../../../base/platform.js'
 import { warn } from '../../../base/warnings.js'
 import { asStored } from '../../../log/read/event.js'
 import type { KeyUse } from '../../../log/read/key-use.js'
+import type { Session } from '../../../log/read/session.js'
 import { isUndecryptable, SkippedEvents } from '../../../log/read/undecryptable.js'
 import type { Failure, RecordedEvent } from '../../../types/index.js'
 import { HOW_TO_READ } from '../encrypted-errors.js'
@@ -35,12 +36,16 @@ export function causeOf(error: unknown, event: RecordedEvent): 'permanent' | 'ev
 }
 
 /** Returns when to deliver an event again, if the error uses up no attempt. */
-export function deferralOf(error: unknown, event: RecordedEvent): Deferral | undefined {
+export function deferralOf(
+  error: unknown,
+  event: RecordedEvent,
+  session?: Session,
+): Deferral | undefined {
   if (isRetryLater(error)) {
     const { when } = error
     return typeof when === 'number' ? { retryAfterMs: when } : { retryAt: when.getTime() }
   }
-  const passing = passingErrorIn(error)
+  const passing = passingErrorIn(error, session)
   return passing && waitFor(passing, event.position)
 }
 
@@ -48,9 +53,11 @@ export class FailureReports {
   readonly #name: string
   readonly #options: CheckedConsumerOptions
   readonly #skipped: SkippedEvents
+  readonly #session: Session
   readonly #hasWarnedOf = { failure: false, parking: false }
 
-  constructor({ name, options }: HandlerJob) {
+  constructor({ name, options, context }: HandlerJob) {
+    this.#session = context.session
     this.#name = name
     this.#options = options
     this.#skipped = new SkippedEvents(`The consumer '${name}'`)
@@ -66,7 +73,9 @@ export class FailureReports {
 
   /** Reports a deferral, unless the handler has asked for it. */
   deferred(failure: Failure): void {
-    const error = isRetryLater(failure.error) ? undefined : passingErrorIn(failure.error)
+    const error = isRetryLater(failure.error)
+      ? undefined
+      : passingErrorIn(failure.error, this.#session)
     if (error === undefined) return
     const { onRetry } = this.#options
     if (onRetry === undefined) warnOfWait(this.#name, error)

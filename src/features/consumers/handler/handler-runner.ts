@@ -214,7 +214,7 @@ export class HandlerRunner implements DeliveryStrategy {
     }
     const onError = (error: unknown): Promise<void> | void => {
       tracked?.end()
-      if (tracked === undefined || deferralOf(error, event))
+      if (tracked === undefined || deferralOf(error, event, this.#job.context.session))
         return end(() => this.#threw(key, event, error))
       const failing = savedMessage(tracked, event, textOf(error)).then((message) =>
         end(() => this.#threw(key, event, error, message, tracked.use)),
@@ -237,7 +237,7 @@ export class HandlerRunner implements DeliveryStrategy {
   }
 
   #threw(key: Key, event: RecordedEvent, error: unknown, encrypted?: string, use?: KeyUse): void {
-    const deferral = deferralOf(error, event)
+    const deferral = deferralOf(error, event, this.#job.context.session)
     if (deferral !== undefined) {
       this.#failures.deferred({ event, attempt: key.attempts + 1, error })
       this.#crashes.end(event.position, false)

@@ -272,7 +272,9 @@ export class Worker implements Consumer {
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       tracked?.end()
-      const deferral = received.canDefer ? deferralOf(error, event) : undefined
+      const deferral = received.canDefer
+        ? deferralOf(error, event, this.#job.context.session)
+        : undefined
       const text = textOf(error)
       const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
       if (!this.#handlers.end(delivery)) return
