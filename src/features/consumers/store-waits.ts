@@ -1,11 +1,12 @@
 // Decides which errors are the store's own and will pass. An event that meets one waits, and uses up no attempt.
 
 import { causesOf } from '../../base/causes.js'
-import { isLogReplaced } from '../../base/error-data.js'
+import { fromData, isLogReplaced } from '../../base/error-data.js'
 import { TetralogError } from '../../base/errors.js'
 import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
+import type { Session } from '../../log/read/session.js'
 import type { Deferral } from './run/retries.js'
 import type { StoreWait } from './state/key.js'
 
@@ -17,16 +18,19 @@ function willPass(error: TetralogError): boolean {
   switch (error.code) {
     case 'ERR_CALL_EXPIRED':
     case 'ERR_DISK_FULL':
-    case 'ERR_JOURNAL':
     case 'ERR_LOCKED':
     case 'ERR_MISSING_FIELD':
-    case 'ERR_OVERLOADED':
     case 'ERR_POISONED':
     case 'ERR_UNREACHABLE':
       return true
     case 'ERR_BUCKET':
       // Asking a store without a bucket for that durability is the program's mistake.
       return error.reason !== 'unconfigured' || error.written === true
+    case 'ERR_JOURNAL':
+      return error.reason !== 'missing'
+    case 'ERR_OVERLOADED':
+      // A handler can exceed a limit on pending bytes by itself, and would do so on every delivery.
+      return !error.pendingBytes
     case 'ERR_KEY':
       return error.reason === 'vault'
     case 'ERR_IO':
@@ -37,19 +41,43 @@ function willPass(error: TetralogError): boolean {
   }
 }
 
-/** Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery. */
-export function passingErrorIn(thrown: unknown): TetralogError | undefined {
+/**
+ * Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery.
+ * With a `session`, a timeout during an outage counts as that outage, because a handler may give up before the store does.
+ */
+export function passingErrorIn(thrown: unknown, session?: Session): TetralogError | undefined {
   if (isPermanent(thrown)) return undefined
-  return causesOf(thrown).find(
-    (one): one is TetralogError => one instanceof TetralogError && willPass(one),
-  )
+  const passingIn = (error: unknown): TetralogError | undefined => {
+    const causes = causesOf(error)
+    const own = causes.find((one) => one instanceof TetralogError && willPass(one))
+    return (
+      (own as TetralogError) ?? (session && causes.some(isTimeout) ? outageOf(session) : undefined)
+    )
+  }
+  const all = thrown instanceof AggregateError ? [...thrown.errors].map(passingIn) : []
+  return passingIn(thrown) ?? (all.includes(undefined) ? undefined : all[0])
 }
 
-/** An event that lacks a field waits for another process, which should get it soon, so its pauses do not grow. */
-export const waitFor = (error: TetralogError): Deferral => ({
+const isTimeout = (error: object): boolean =>
+  error instanceof DOMException && error.name === 'TimeoutError'
+
+function outageOf({ health, keys }: Session): TetralogError | undefined {
+  const problem = health.problem ?? keys?.vaultProblem
+  if (problem === undefined) return undefined
+  const message = `A handler timed out while the store or its vault was unavailable. ${problem}`
+  return fromData({ code: 'ERR_UNREACHABLE', message, retryable: true }) as TetralogError
+}
+
+/**
+ * Returns how the event at `position` waits. If it lacks a field itself, no handler has run, and another process should
+ * get it soon, so its pauses do not grow.
+ */
+export const waitFor = (error: TetralogError, position?: number): Deferral => ({
   retryAfterMs: FIRST_PAUSE_MS,
   waitsFor: impersonalSummary(error),
-  ...(error.code !== 'ERR_MISSING_FIELD' && { longestMs: LONGEST_PAUSE_MS }),
+  ...((error.code !== 'ERR_MISSING_FIELD' || error.position !== position) && {
+    longestMs: LONGEST_PAUSE_MS,
+  }),
 })
 
 export function warnOfWait(consumer: string, error: TetralogError): void {
@@ -66,4 +94,4 @@ export function warnOfWait(consumer: string, error: TetralogError): void {
 
 /** The `problem` of a consumer whose events wait. */
 export const waitProblem = (consumer: string, { reason, since }: StoreWait): string =>
-  `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this error has passed: ${reason}`
+  `Events of the consumer '${consumer}' have waited since ${new Date(since).toISOString()}, and use up no attempts. They continue once this has been resolved: ${reason}`
