@@ -954,6 +954,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @example
    * ```ts
+   * import { Store } from 'tetralog'
+   *
    * await using store = await Store.memory()
    * for (const { code, message } of await store.problems()) console.error(code, message)
    * ```

@@ -130,7 +130,7 @@ test('a bucket is listed during its outage, and while the writer lacks it', asyn
   await polled(store).toEqual(['BUCKET_FAILING'])
   bringBack()
   await store.upload()
-  expect(await listed(store)).toEqual([])
+  await polled(store).toEqual([])
   await store.close()
   expect(await listed(await openStore(folder))).toEqual(['BUCKET_UNUSED'])
 })

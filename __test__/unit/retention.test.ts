@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import { systemTime } from '../../src/base/loop/time.js'
 import { type ExpiryGuard, RetentionRules } from '../../src/features/deletion/retention.js'
 import type { StoreInfo } from '../../src/log/info.js'
+import { Health } from '../../src/log/read/health.js'
 import type { Session } from '../../src/log/read/session.js'
 import { encodeRecord } from '../../src/log/state/records.js'
 import type { StateLog } from '../../src/log/state/state-log.js'
@@ -30,7 +31,7 @@ test('a rule that is removed while it is applied hides nothing more', async () =
     },
   }
   const rules = new RetentionRules(
-    { native, addon: native } as unknown as Session,
+    { native, addon: native, health: new Health() } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     systemTime,
@@ -70,7 +71,7 @@ test('a rule is applied each minute while files are compacted, however long that
   }
   const time = new SimulatedTime(0)
   const rules = new RetentionRules(
-    { native, addon: native } as unknown as Session,
+    { native, addon: native, health: new Health() } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     time,

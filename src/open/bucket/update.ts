@@ -38,10 +38,13 @@ export async function updatingIfOutdated<T>(
   const directory = resolve(path)
   // The opening itself says what is wrong with a directory that cannot be read.
   const before = await readBucketRecord(directory).catch(() => undefined)
+  if (before?.url !== bucket.location.label || (await isVacant(directory))) return open()
   try {
     return await open()
   } catch (refusal) {
-    if (bucketReason(refusal) !== 'diverged' || before?.url !== bucket.location.label) throw refusal
+    // Another process has begun an update, and has taken the files away during this opening.
+    if (await hasChanged(directory, before).catch(() => false)) return open()
+    if (bucketReason(refusal) !== 'diverged') throw refusal
     const isUpdated = await lockAndUpdate(directory, { ...options, bucket }, before).catch(
       (error: unknown) => Promise.reject(fromSystem(directory, error)),
     )
@@ -50,6 +53,11 @@ export async function updatingIfOutdated<T>(
   }
 }
 
+/** Whether an update has begun or ended since the record was read. */
+const hasChanged = async (directory: string, before: BucketRecord): Promise<boolean> =>
+  (await isVacant(directory)) ||
+  (await readBucketRecord(directory))?.origin?.lease !== before.origin?.lease
+
 /** Returns whether the directory has been updated. Processes that share it are all refused, and one does the work. */
 async function lockAndUpdate(
   directory: string,
@@ -57,9 +65,6 @@ async function lockAndUpdate(
   before: BucketRecord,
 ): Promise<boolean> {
   const { signal, shared, lockTimeoutMs = shared ? Number.POSITIVE_INFINITY : 0 } = options
-  const hasChanged = async (): Promise<boolean> =>
-    (await isVacant(directory)) ||
-    (await readBucketRecord(directory))?.origin?.lease !== before.origin?.lease
   for (const deadline = now() + lockTimeoutMs; ; await wait(LOCK_POLL_MS)) {
     signal?.throwIfAborted()
     const lock = await lockDirectory(directory).catch((thrown: unknown) => {
@@ -68,7 +73,7 @@ async function lockAndUpdate(
     })
     if ('release' in lock) {
       try {
-        return (await hasChanged()) || (await update(directory, options))
+        return (await hasChanged(directory, before)) || (await update(directory, options))
       } finally {
         lock.release()
       }
@@ -76,7 +81,7 @@ async function lockAndUpdate(
     // A writer that has finished opening keeps the lock. It has either updated the directory, or has no bucket.
     const writer = await readDiscoveryFile(directory)
     const isTaken = writer !== undefined && !writer.isOpening && writer.pid === lock.pid
-    if (await hasChanged()) return true
+    if (await hasChanged(directory, before)) return true
     if (isTaken || now() >= deadline) return false
   }
 }

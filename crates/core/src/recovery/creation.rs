@@ -132,7 +132,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
 /// may be missing.
 fn refuse_unfinished(directory: &Path, names: &[String]) -> Result<()> {
     if names.iter().any(|name| name == UNFINISHED) {
-        let reason = "this is an unfinished backup: run the backup again";
+        let reason = "this is an unfinished backup or restore: run it again, or open the store with its bucket";
         return Err(Error::format(directory, reason));
     }
     Ok(())

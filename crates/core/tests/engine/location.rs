@@ -200,7 +200,7 @@ fn a_writer_stops_when_another_has_noted_itself_in_the_lock() {
     assert_stale(open.store.probe_writer(), "the check");
     let value =
         StateValue { kind: StateKind::Meta, name: "a", value: Some(b"1"), depends_on: None };
-    assert_stale(open.store.state().set(&[value]).map(|_| ()), "a value");
+    assert_stale(open.store.state().set(&[value]), "a value");
     open.expect_stale();
     assert_eq!(fs::read_to_string(open.directory.join("LOCK")).unwrap(), note);
     assert_whole(&open.directory, 1);
