@@ -38,7 +38,7 @@ export const races = [
     edits: [
       [
         'features/consumers/handler/failures.ts',
-        'return passing && waitFor(passing)',
+        'return passing && waitFor(passing, event.position)',
         'return undefined',
       ],
     ],
