@@ -193,3 +193,17 @@ testOfWriter(
     expect(sorted(handled)).toEqual(Array.from({ length: count }, (_, nth) => nth))
   },
 )
+
+test('a change of order counts the events that have expired among the unfinished ones', async () => {
+  allowWarnings('TETRALOG_EVENTS_MISSED')
+  const store = await memoryStore()
+  await store.append(eventsOf('abbbc'))
+  const old = await release(store, { order: 'log' }, () => new Error('no'))
+  await waitsFor(store, { error: 'no' })
+  await old.consumer.close()
+  await store.retention.set({ name: 'newest', match: { entity: 'b' }, maxCount: 1 })
+  const next = await release(store, { order: 'entity' })
+  await next.consumer.upTo()
+  expect(sorted(next.handled)).toEqual([0, 3, 4])
+  await waitsFor(store, { missed: 2 })
+})

@@ -26,8 +26,8 @@ export const races = [
     edits: [
       [
         'features/consumers/run/regrouping.ts',
-        'first ??= position',
-        'if ((first ??= position) !== position) continue',
+        'position === record.position ? record : pendingAt(position)]',
+        'position === record.position ? record : pendingAt(position)]; break',
       ],
     ],
   },

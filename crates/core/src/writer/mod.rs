@@ -346,9 +346,9 @@ impl Writer {
     }
 
     /// Fails with the error that keeps appends from being written, if there is one. It fails with
-    /// [`Error::WouldWait`] if the writer stays busy for longer than `patience`.
-    pub(crate) fn probe(&self, patience: Duration) -> Result<()> {
-        let mut sequencer = self.sequencer.try_lock_for(patience).ok_or(Error::WouldWait)?;
+    /// [`Error::WouldWait`] if the writer stays busy for longer than `timeout`.
+    pub(crate) fn probe(&self, timeout: Duration) -> Result<()> {
+        let mut sequencer = self.sequencer.try_lock_for(timeout).ok_or(Error::WouldWait)?;
         sequencer.probe()
     }
 

@@ -96,21 +96,21 @@ async function* unfinishedOf(
       const [after, { backfill }] = [record.position - 1, record]
       const asOf = stored.order === 'none' ? Number(key) : checkpoint
       const open = new Set(backfill?.positions)
-      let first: number | undefined
       for await (const event of eventsOfKey(session, stored, key, {
         after,
         asOf,
         decrypt: false,
       })) {
         const { position } = event
-        if (backfill && position < backfill.before && !open.has(position)) continue
+        if (backfill && position < backfill.before && !open.delete(position)) continue
         if (!stored.due && deliverable(name, stored.filters, [event]).length === 0) continue
-        first ??= position
         yield [event, position === record.position ? record : pendingAt(position)]
       }
-      if (!session.native.hasExpired || first === record.position) continue
-      const passed = { after, asOf: first === undefined ? asOf : first - 1 }
-      state.missed += await countExpiredOfKey(session, stored, key, passed)
+      if (!session.native.hasExpired) continue
+      // No new key knows of the events that have expired meanwhile, wherever they were among the others.
+      for (const position of open) if (position > after) await state.countIfExpired(position)
+      const rest = { after: Math.max(after, (backfill?.before ?? 0) - 1), asOf }
+      if (rest.after < asOf) state.missed += await countExpiredOfKey(session, stored, key, rest)
     }
   }
   const { timers } = ConsumerState.ofStopped(context, name, stored, async () => {})
