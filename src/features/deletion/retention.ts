@@ -34,6 +34,8 @@ const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 /** How many times a rule runs within its `maxAgeMs`. */
 const RUNS_PER_MAX_AGE = 10
+/** A rule that has failed runs again after this time, however long its interval is. */
+const RETRY_MS = 10_000
 const RULES_LOST =
   'Retention rules may be lost, because state/ is damaged or older than the log, and are not applied: set them again. Store.repair() says which. A declaration of personal data may be lost too, so start the program that makes it before any other appends.'
 
@@ -264,6 +266,7 @@ export class RetentionRules {
           pause = Math.min(pause ?? Number.POSITIVE_INFINITY, intervalOf(rule))
           const task = `apply the retention rule '${rule.name}'`
           await run(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
+          if (this.#failing.has(task)) pause = Math.min(pause, RETRY_MS)
         }
       }
     } catch (error) {

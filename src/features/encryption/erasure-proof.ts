@@ -169,11 +169,12 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
       'savedStates',
       `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
     )
+  // Expired events can no longer be examined, and may all have been encrypted, so these cause none either.
   if (withExpired.size > 0)
-    reasons.addAndWarn({
-      code: 'savedStates',
-      message: `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members. If you still need a state, save it again without the data. Then compact the store.`,
-    })
+    reasons.add(
+      'savedStates',
+      `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members. If you still need a state, save it again without the data. Then compact the store.`,
+    )
   if (unreadable.size > 0)
     reasons.addAndWarn({
       code: 'unreadableStates',
