@@ -871,10 +871,10 @@ export interface Addon {
   /** Throws if a packed read is invalid for any store. */
   checkRead(spec: Uint8Array): void
   /**
-   * Returns the functions by name. Both take `bytes`, the range of the sealed text in it, `work` and `end`.
+   * Returns the functions by name. Both take `bytes`, the range of the encrypted text in it, `work` and `end`.
    * Returns the two AES-256-GCM functions.
    *
-   * The range of `bytes` between `from` and `to` holds the sealed text: a nonce, the ciphertext and a tag.
+   * The range of `bytes` between `from` and `to` holds the encrypted text: a nonce, the ciphertext and a tag.
    * `work` starts with the key, followed by the associated data up to `end`. The two arrays must not overlap.
    *
    * - `encrypt()` works in place, on a range that holds the nonce, the plaintext and room for the tag.

@@ -46,7 +46,7 @@ export const APPEND_FLAG = {
  */
 export const GUARD = {
   /** The expected version 2^53 - 2. Any other makes the append fail. */
-  seal: 6,
+  marker: 6,
   /** The deletion epoch before the state was read. */
   deletionEpoch: 20,
   /** The number of expiries before the state was read. */

@@ -1,6 +1,6 @@
 // A client may decide on a state that it has kept, without loading it. The engine checks such a guess against the log. This
 // file checks the rest of what a load would have shown: a corrected snapshot, and other commands that queue for the entity.
-import { breakSeal, guardField, UNSET } from '../log/append/guard.js'
+import { invalidateGuard, guardField, UNSET } from '../log/append/guard.js'
 import { endsOf, viewOf } from '../log/append/packed.js'
 import type { StoreContext } from '../log/context.js'
 import { correctionNow } from '../log/state/corrections.js'
@@ -22,7 +22,7 @@ export function refuseWrongGuesses(
       const isContended =
         !contention.isIdle && contention.has(entityOf(submission.subarray(start, end)))
       // It still goes to the engine, because it may repeat an append that is stored.
-      if (seen !== current || isContended) breakSeal(view, start)
+      if (seen !== current || isContended) invalidateGuard(view, start)
     }
     start = end
   }

@@ -66,7 +66,7 @@ layouts! {
     /// entries name the facts of the command's fold. Earlier releases therefore read a guard as a conflict.
     guard: usize {
         /// The expected version 2^53 - 2. Any other makes the append fail.
-        SEAL = 6,
+        MARKER = 6,
         /// The deletion epoch before the state was read.
         DELETION_EPOCH = 20,
         /// The number of expiries before the state was read.

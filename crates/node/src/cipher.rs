@@ -20,7 +20,7 @@ const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
-/// Returns the functions by name. Both take `bytes`, the range of the sealed text in it, `work` and `end`.
+/// Returns the functions by name. Both take `bytes`, the range of the encrypted text in it, `work` and `end`.
 #[napi(
     catch_unwind,
     ts_return_type = "{ \
@@ -30,7 +30,7 @@ const TAG_BYTES: usize = 16;
 )]
 /// Returns the two AES-256-GCM functions.
 ///
-/// The range of `bytes` between `from` and `to` holds the sealed text: a nonce, the ciphertext and a tag.
+/// The range of `bytes` between `from` and `to` holds the encrypted text: a nonce, the ciphertext and a tag.
 /// `work` starts with the key, followed by the associated data up to `end`. The two arrays must not overlap.
 ///
 /// - `encrypt()` works in place, on a range that holds the nonce, the plaintext and room for the tag.
@@ -40,13 +40,15 @@ pub fn cipher(env: &Env) -> Result<Object<'_>> {
 }
 
 unsafe extern "C" fn encrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
-    with_arguments(env, info, |sealed, work, end| {
-        seal(sealed, work, end).map(|()| true).ok_or_else(panicked)
+    with_arguments(env, info, |encrypted, work, end| {
+        encrypt_in_place(encrypted, work, end).map(|()| true).ok_or_else(panicked)
     })
 }
 
 unsafe extern "C" fn decrypt(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
-    with_arguments(env, info, |sealed, work, end| Ok(open(sealed, work, end).is_some()))
+    with_arguments(env, info, |encrypted, work, end| {
+        Ok(decrypt_into(encrypted, work, end).is_some())
+    })
 }
 
 fn with_arguments(
@@ -63,19 +65,19 @@ fn with_arguments(
     })
 }
 
-fn seal(sealed: &mut [u8], work: &[u8], end: usize) -> Option<()> {
+fn encrypt_in_place(encrypted: &mut [u8], work: &[u8], end: usize) -> Option<()> {
     let (key, associated) = work.get(..end)?.split_first_chunk::<KEY_BYTES>()?;
-    let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
+    let (nonce, rest) = encrypted.split_first_chunk_mut::<NONCE_BYTES>()?;
     let (text, room) = rest.split_last_chunk_mut::<TAG_BYTES>()?;
     let cipher = Cipher::new(key.into());
     *room = cipher.encrypt_inout_detached((&*nonce).into(), associated, text.into()).ok()?.into();
     Some(())
 }
 
-fn open(sealed: &[u8], work: &mut [u8], end: usize) -> Option<()> {
+fn decrypt_into(encrypted: &[u8], work: &mut [u8], end: usize) -> Option<()> {
     let (header, room) = work.split_at_mut_checked(end)?;
     let (key, associated) = header.split_first_chunk::<KEY_BYTES>()?;
-    let (nonce, rest) = sealed.split_first_chunk::<NONCE_BYTES>()?;
+    let (nonce, rest) = encrypted.split_first_chunk::<NONCE_BYTES>()?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
     let text = room.get_mut(..ciphertext.len())?;
     text.copy_from_slice(ciphertext);

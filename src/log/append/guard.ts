@@ -8,14 +8,14 @@ import { viewOf } from './packed.js'
 /** Marks a field that is not to be checked. */
 export const UNSET = -1
 
-type GuardField = Exclude<keyof typeof GUARD, 'seal' | 'bytes'>
+type GuardField = Exclude<keyof typeof GUARD, 'marker' | 'bytes'>
 
 /** `GUARD` describes the numbers. `facts` narrows the events of an entity whose deletion counts. */
 export interface Guard extends Readonly<Record<GuardField, number>> {
   readonly facts: readonly string[] | undefined
 }
 
-const SEAL = Number.MAX_SAFE_INTEGER - 1
+const MARKER = Number.MAX_SAFE_INTEGER - 1
 const NAME = '$'
 const FIELDS = 6
 /** A fold that lists more facts is guarded as if it took all. */
@@ -24,7 +24,7 @@ const MAX_FACTS = 256
 const TEMPLATE = Buffer.alloc(GUARD.bytes)
 for (let at = 0; at < GUARD.bytes; at += GUARD.bytes / FIELDS)
   TEMPLATE.set([1, 0, 0, 0, NAME.charCodeAt(0), at === 0 ? EXPECT.version : EXPECT.any], at)
-TEMPLATE.writeDoubleLE(SEAL, GUARD.seal)
+TEMPLATE.writeDoubleLE(MARKER, GUARD.marker)
 
 /** Writes a guard directly after the header of its append. */
 export function writeGuard(packer: Packer, header: number, guard: Guard): void {
@@ -50,7 +50,7 @@ export const isGuardConflict = (error: unknown): boolean =>
   error instanceof TetralogError &&
   error.code === 'ERR_WRONG_EXPECTED_VERSION' &&
   error.entity === NAME &&
-  error.expected === SEAL
+  error.expected === MARKER
 
 /** Reads a field of the guard of the packed append between two offsets. Returns `UNSET` if it has no guard. */
 export function guardField(view: DataView, start: number, end: number, field: GuardField): number {
@@ -67,6 +67,6 @@ export function detachFollowers(append: Uint8Array): void {
 }
 
 /** Makes the guarded append at an offset fail, unless it is a duplicate. */
-export function breakSeal(view: DataView, start: number): void {
-  view.setFloat64(start + APPEND.bytes + GUARD.seal, SEAL + 1, true)
+export function invalidateGuard(view: DataView, start: number): void {
+  view.setFloat64(start + APPEND.bytes + GUARD.marker, MARKER + 1, true)
 }

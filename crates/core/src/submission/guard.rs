@@ -11,14 +11,14 @@ use crate::layouts::guard;
 const FIELDS: usize = 6;
 /// The bytes that follow the name of an entry.
 const VALUE_BYTES: usize = 9;
-const SEAL: u64 = (1 << 53) - 2;
+const MARKER: u64 = (1 << 53) - 2;
 
 /// A decoded guard. [`guard`] describes the fields.
 #[derive(Debug, Clone)]
 pub(crate) struct Guard<'a> {
     /// False if a server has already refused the append, and only wants to know whether it is a
     /// duplicate.
-    pub(crate) is_sealed: bool,
+    pub(crate) is_valid: bool,
     pub(crate) deletion_epoch: Option<u64>,
     pub(crate) expiries: Option<u64>,
     pub(crate) token: Option<u64>,
@@ -37,7 +37,7 @@ impl<'a> Guard<'a> {
             reader.take(VALUE_BYTES).and(name)
         };
         Some(Self {
-            is_sealed: field(guard::SEAL) == Some(SEAL),
+            is_valid: field(guard::MARKER) == Some(MARKER),
             deletion_epoch: field(guard::DELETION_EPOCH),
             expiries: field(guard::EXPIRIES),
             token: field(guard::TOKEN),
@@ -48,7 +48,7 @@ impl<'a> Guard<'a> {
 
     /// The error of a guard that does not hold. An earlier release gives the same for every guard.
     pub(crate) fn conflict() -> Error {
-        let (entity, expected) = ("$".to_owned(), Expected::Version(SEAL));
+        let (entity, expected) = ("$".to_owned(), Expected::Version(MARKER));
         Error::WrongExpectedVersion { entity, expected, actual: None, index: None }
     }
 }

@@ -51,7 +51,7 @@ impl<'a> AppendRestriction<'a> {
         }
         // The verdict on such a guard would reveal how often other tenants delete.
         if let Some(guard) = &mut append.guard {
-            guard.is_sealed &= guard.deletion_epoch.or(guard.expiries).is_none();
+            guard.is_valid &= guard.deletion_epoch.or(guard.expiries).is_none();
         }
         for condition in &mut append.unless {
             within.narrow(&mut condition.filters);

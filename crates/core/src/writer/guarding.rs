@@ -20,7 +20,7 @@ impl Sequencer {
     /// Fails if the append has a guard that does not hold.
     pub(super) fn check_guard(&self, append: &Append<'_>, view: &View) -> Result<()> {
         let Some(guard) = &append.guard else { return Ok(()) };
-        let holds = guard.is_sealed
+        let holds = guard.is_valid
             && guard.follows.is_none_or(|token| self.tokens.followed.has(token))
             && !self.is_input_changed(append, guard, view)?;
         if holds { Ok(()) } else { Err(Guard::conflict()) }
