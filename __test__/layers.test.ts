@@ -36,7 +36,9 @@ const violations = (rows: Map<string, number>, imports: Import[]): string[] =>
 function packageImports(parts: string[]): Import[] {
   const partOf = (path: string): string =>
     parts
-      .filter((part) => (part.endsWith('/') ? path.startsWith(part) : path === part))
+      .filter((part) =>
+        part.endsWith('/') ? path.replace('log/personal/', 'log/').startsWith(part) : path === part,
+      )
       .sort((one, other) => other.length - one.length)[0] ?? path.replace('../', '')
   return [...filesIn('src', '.ts'), '../index.ts'].flatMap((file) => {
     const text = readFileSync(posix.join('src', file), 'utf8')
@@ -85,8 +87,8 @@ test('every import of the package points down', () => {
   expect(between(/^proof/)).toEqual(new Set(['proof/', 'base/']))
 })
 
-test('the files of consumers import each other without a cycle', () => {
-  const folder = 'src/features/consumers'
+test('the files of the package import each other without a cycle', () => {
+  const folder = 'src'
   const importsOf = (file: string): string[] =>
     [...readFileSync(posix.join(folder, file), 'utf8').matchAll(/from '(\.[^']*)\.js'/g)].map(
       ([, path]) => posix.join(file, '..', `${path}.ts`),
@@ -98,6 +100,18 @@ test('the files of consumers import each other without a cycle', () => {
     for (const [file, imports] of left) if (!imports.some((one) => left.has(one))) left.delete(file)
   }
   expect([...left.keys()]).toEqual([])
+})
+
+test('each exported type of the package has a name of its own', () => {
+  // binding.ts must declare the types of the addon's classes again, because it exports their constructors.
+  const classes = /^export type (\w+) = generated\.\1$/gm
+  const names = filesIn('src', '.ts').flatMap((file) => {
+    const text = readFileSync(posix.join('src', file), 'utf8').replace(classes, '')
+    const declarations = text.matchAll(/^export (?:abstract )?(?:interface|type|class) (\w+)/gm)
+    return [...declarations].map(([, name]) => name)
+  })
+  expect(names).toContain('Store')
+  expect(names.filter((name, index) => names.indexOf(name) !== index)).toEqual([])
 })
 
 test('every import of the engine points down', () => {

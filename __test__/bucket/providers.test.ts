@@ -3,7 +3,7 @@ import { setTimeout } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { bucketUrlOf } from '../../src/bucket/backends/s3.js'
-import { greatestLease, Lease } from '../../src/bucket/lease.js'
+import { greatestLease, HeldLease } from '../../src/bucket/lease.js'
 import { checkLocation, type S3Location } from '../../src/bucket/location.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { clusterOf, EVENT, gate, nodeOf } from '../cluster/nodes.js'
@@ -50,7 +50,7 @@ test('a server that reorders writes within a second passes the probe, and keeps 
   const { url, credentials } = (await startProvider({ reordersMs: 1000 })).bucket
   const bucket = await bucketAt(url, credentials)
   const holder = { directory: 'own', boot: '', lock: '', host: 'here' }
-  const lease = await Lease.take(bucket, holder, undefined, undefined)
+  const lease = await HeldLease.take(bucket, holder, undefined, undefined)
   lease.inherited.permit = 'a permit'
   await lease.release()
   expect(await greatestLease(bucket)).toMatchObject({ released: true, permit: 'a permit' })

@@ -6,9 +6,9 @@ import { Store } from '../../index.js'
 import { bucketError } from '../../src/base/errors.js'
 import type { Bucket } from '../../src/bucket/backends/bucket.js'
 import { Download } from '../../src/bucket/download.js'
-import { History } from '../../src/bucket/history.js'
+import { BucketHistory } from '../../src/bucket/history.js'
 import { leaseAfter, leaseKey, leaseOf, randomId } from '../../src/bucket/keys.js'
-import { Lease } from '../../src/bucket/lease.js'
+import { HeldLease } from '../../src/bucket/lease.js'
 import { transfer } from '../../src/bucket/plan.js'
 import { TIMES, type Times } from '../../src/bucket/times.js'
 import { Uploader } from '../../src/bucket/uploader.js'
@@ -48,7 +48,10 @@ function clientOf(
 
 /** Restores from the objects as they are at the call. */
 async function restored(objects: ReadonlyMap<string, Buffer>, position?: number): Promise<Store> {
-  const [history, folder] = [new History(clientOf(new Map(objects)), undefined), temporaryFolder()]
+  const [history, folder] = [
+    new BucketHistory(clientOf(new Map(objects)), undefined),
+    temporaryFolder(),
+  ]
   const asOf = position === undefined ? undefined : { position }
   await transfer(
     history,
@@ -182,7 +185,7 @@ async function compete(
   await Promise.all([machine(), machine(), machine()])
   await setTimeout(200)
   await using last = await checkedCopy()
-  const history = new History(clientOf(objects), undefined)
+  const history = new BucketHistory(clientOf(objects), undefined)
   const all = last === undefined ? [] : await idsOf(last)
   for await (const { point } of history.ancestry((await history.newest()) as never)) {
     await using earlier = await restored(objects, point.log.events - 1)
@@ -203,7 +206,7 @@ test('every confirmed upload survives takeovers, kills and compactions', {
 })
 
 test('without confirmations, uploads are lost', async () => {
-  const confirm = vi.spyOn(Lease.prototype, 'confirm').mockResolvedValue()
+  const confirm = vi.spyOn(HeldLease.prototype, 'confirm').mockResolvedValue()
   onTestFinished(() => confirm.mockRestore())
   const { faults } = await compete(SEED, 600).catch((error) => ({ faults: [String(error)] }))
   expect(faults.join()).toMatch(/event is lost|is missing|another history/)
@@ -299,7 +302,7 @@ describe('a lone writer', () => {
     await using store = await Store.open(temporaryFolder(), SMALL)
     const uploader = uploaderOf(store, clientOf(objects), 'only', times, HOUR_MS)
     onTestFinished(() => uploader.close())
-    const newestKey = () => new History(clientOf(objects), undefined).newestKey()
+    const newestKey = () => new BucketHistory(clientOf(objects), undefined).newestKey()
     const addManifest = async () => {
       const before = await newestKey()
       await store.append(KEPT)
@@ -317,7 +320,7 @@ describe('a lone writer', () => {
     }
     const folder = temporaryFolder()
     await transfer(
-      new History({ ...client, list }, undefined),
+      new BucketHistory({ ...client, list }, undefined),
       { position: 1 },
       () => {},
       (plan) => new Download(folder).restore(plan),

@@ -4,7 +4,7 @@ import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { run } from '../../src/cli/run.js'
-import type { Streams } from '../../src/cli/terminal.js'
+import type { StandardStreams } from '../../src/cli/terminal.js'
 import type { Ended } from './child.js'
 
 /** Runs a command here, to its end. */
@@ -15,7 +15,7 @@ export async function tetralog(
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   const streams = { stdin: Readable.from([Buffer.from(input)]), stdout, stderr }
   const written = Promise.all([text(stdout), text(stderr)])
-  const code = await run(args, streams as unknown as Streams, new AbortController())
+  const code = await run(args, streams as unknown as StandardStreams, new AbortController())
   stdout.end()
   stderr.end()
   const [out, err] = await written

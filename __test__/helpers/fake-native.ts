@@ -1,7 +1,7 @@
 // A native store for tests. It records its calls, and answers when the test tells it to.
-import type { NativeRead, NativeSource, NativeStore } from '../../src/native/binding.js'
+import type { EngineRead, NativeSource, NativeStore } from '../../src/native/binding.js'
 
-export class FakeRead implements NativeRead {
+export class FakeRead implements EngineRead {
   readonly waiting: {
     resolve: (value: Uint8Array | null) => void
     reject: (error: Error) => void

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { PassThrough, Writable } from 'node:stream'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { run } from '../../src/cli/run.js'
-import { type Streams, Terminal } from '../../src/cli/terminal.js'
+import { type StandardStreams, Terminal } from '../../src/cli/terminal.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -107,7 +107,7 @@ test.each([[['read']], [['info']], [['export']], [['read', '--help']]])(
       write: (_chunk, _encoding, done) => done(new Error('ENOSPC: no space left on device, write')),
     })
     const stderr = new PassThrough()
-    const streams = { stdin: process.stdin, stdout, stderr } as unknown as Streams
+    const streams = { stdin: process.stdin, stdout, stderr } as unknown as StandardStreams
     expect(await run([name, data, ...args], streams, new AbortController())).toBe(1)
     expect(String(stderr.read())).toMatch(/^tetralog: .*ENOSPC: no space left on device.*\n$/)
   },
@@ -115,7 +115,7 @@ test.each([[['read']], [['info']], [['export']], [['read', '--help']]])(
 
 test('a terminal that does not tell its size gets tables of 80 columns', () => {
   const stdout = Object.assign(new PassThrough(), { isTTY: true, columns: 0 })
-  const streams = { stdin: process.stdin, stdout, stderr: stdout } as unknown as Streams
+  const streams = { stdin: process.stdin, stdout, stderr: stdout } as unknown as StandardStreams
   expect(new Terminal(streams, new AbortController(), {}).width).toBe(80)
 })
 
@@ -219,7 +219,7 @@ test('import from an input that says nothing ends at the first ^C', async () => 
 test('import says that it waits for what a person types', async () => {
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   const stdin = Object.assign(new PassThrough().end(), { isTTY: true })
-  const streams = { stdin, stdout, stderr } as unknown as Streams
+  const streams = { stdin, stdout, stderr } as unknown as StandardStreams
   expect(await run(['import', data], streams, new AbortController())).toBe(0)
   expect(String(stderr.read())).toMatch(
     /^Reading events from the standard input.*\n0 events are new\n$/,

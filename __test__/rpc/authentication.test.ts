@@ -30,22 +30,22 @@ function bothSides() {
 test('a record is accepted once, in order, in its direction and on its connection', () => {
   const message = encode(KIND.call, 1, ['sync'])
   const { caller, writer, offered } = bothSides()
-  const [first, second] = [caller.seal([message]), caller.seal([message, message])]
-  expect(() => bothSides().writer.open(first)).toThrow()
-  expect(() => answerChallenge(ring, offered).records.open(first)).toThrow()
-  expect(() => caller.open(first)).toThrow()
+  const [first, second] = [caller.encode([message]), caller.encode([message, message])]
+  expect(() => bothSides().writer.decode(first)).toThrow()
+  expect(() => answerChallenge(ring, offered).records.decode(first)).toThrow()
+  expect(() => caller.decode(first)).toThrow()
   // The length before the MAC only says where the record ends.
   for (let at = 4; at < first.length; at++) {
     const changed = Buffer.from(first.map((byte, nth) => (nth === at ? byte ^ 1 : byte)))
-    expect(() => writer.open(changed)).toThrow()
+    expect(() => writer.decode(changed)).toThrow()
   }
-  expect(() => writer.open(first.subarray(0, -1))).toThrow()
-  expect(writer.open(first)).toEqual(message)
-  expect(writer.open(second)).toHaveLength(2 * message.length)
-  expect(() => writer.open(second)).toThrow()
+  expect(() => writer.decode(first.subarray(0, -1))).toThrow()
+  expect(writer.decode(first)).toEqual(message)
+  expect(writer.decode(second)).toHaveLength(2 * message.length)
+  expect(() => writer.decode(second)).toThrow()
   const other = bothSides()
-  other.caller.seal([message])
-  expect(() => other.writer.open(other.caller.seal([message]))).toThrow()
+  other.caller.encode([message])
+  expect(() => other.writer.decode(other.caller.encode([message]))).toThrow()
 })
 
 /** Connects to the writer of a store of this test, with all that `LINK` says. */

@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { ReadTurns } from '../../src/log/read/read-turns.js'
 import type { Session } from '../../src/log/read/session.js'
-import type { AddonRead, NativeBatch } from '../../src/native/binding.js'
+import type { NativeBatch, NativeRead } from '../../src/native/binding.js'
 import { RpcClient } from '../../src/rpc/client.js'
 import { answerGroup } from '../../src/rpc/grouped-reads.js'
 import type { OpenReads } from '../../src/rpc/open-reads.js'
@@ -44,7 +44,7 @@ describe('the batches that are read ahead', () => {
     const all = Array.from({ length: connections }, () => {
       const ahead: ReadAhead = new ReadAhead(session, new ReadTurns(true), (id) => ahead.drop(id))
       for (const id of [1, 2, 3]) {
-        ahead.begin(id, { nextNative } as unknown as AddonRead, 0)
+        ahead.begin(id, { nextNative } as unknown as NativeRead, 0)
         onTestFinished(() => ahead.drop(id))
       }
       return ahead

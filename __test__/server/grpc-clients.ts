@@ -28,7 +28,7 @@ import { AcceptGate } from '../../src/base/loop/accept-gate.js'
 import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
 import { PERMISSIONS } from '../../src/base/permissions.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
-import { LIMITS, type Limits } from '../../src/server/grpc/limits.js'
+import { type GrpcLimits, LIMITS } from '../../src/server/grpc/limits.js'
 import { GrpcService } from '../../src/server/grpc/service.js'
 import { memoryStore } from '../helpers/stores.js'
 
@@ -196,7 +196,7 @@ function bareCall(session: ClientHttp2Session, name: Name, given?: OutgoingHttpH
 }
 
 /** The header `right` says what a caller may do; without it, everything. */
-export async function served(limits?: Partial<Limits & { heldBytes: number }>, given?: Store) {
+export async function served(limits?: Partial<GrpcLimits & { heldBytes: number }>, given?: Store) {
   const store = given ?? (await memoryStore())
   const service = new GrpcService([EVENTFOLD], {
     limits: { ...LIMITS, ...limits },

@@ -1,6 +1,6 @@
 // The browser of the command `tetralog`, on a screen that only notes its lines.
 import { expect, test, vi } from 'vitest'
-import { Browser, type Key } from '../../src/cli/browse/browser.js'
+import { Browser, type Keypress } from '../../src/cli/browse/browser.js'
 import { memoryStore } from '../helpers/stores.js'
 
 async function browsing(count: number) {
@@ -22,7 +22,7 @@ async function browsing(count: number) {
     },
   })
   await browser.start()
-  const press = async (...keys: (string | Key)[]) => {
+  const press = async (...keys: (string | Keypress)[]) => {
     for (const key of keys) await browser.press(typeof key === 'string' ? { name: key } : key)
   }
   const type = (text: string) => press(...[...text].map((sequence) => ({ sequence })), 'return')

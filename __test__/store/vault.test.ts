@@ -8,7 +8,7 @@ import { inspect } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { type EventType, generateKey, type Secret, Store } from '../../index.js'
 
-import { ERASED } from '../../src/log/codec/vault-facts.js'
+import { ERASED } from '../../src/log/personal/codec/vault-facts.js'
 import { Follower } from '../../src/log/subscribe/follower.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, filesWith, nodeOf } from '../cluster/nodes.js'

@@ -1,6 +1,6 @@
 // An envelope is cut out of its JSON without parsing that. The result must be what a parser finds, however the JSON is written.
 import { expect, test } from 'vitest'
-import { splitJson, subjectOfJson } from '../../src/log/codec/envelope.js'
+import { splitJson, subjectOfJson } from '../../src/log/personal/codec/envelope.js'
 
 const envelopeOf = (subject: string): Buffer =>
   Buffer.concat([Buffer.of(1, subject.length), Buffer.from(subject), Buffer.alloc(300, 0xff)])

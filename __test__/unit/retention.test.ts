@@ -3,7 +3,7 @@
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { systemTime } from '../../src/base/loop/time.js'
-import { type ExpiryGuard, RetentionRules } from '../../src/features/deletion/retention.js'
+import { type Expirer, RetentionRules } from '../../src/features/deletion/retention.js'
 import type { StoreInfo } from '../../src/log/info.js'
 import { Health } from '../../src/log/read/health.js'
 import type { Session } from '../../src/log/read/session.js'
@@ -12,7 +12,7 @@ import type { StateLog } from '../../src/log/state/state-log.js'
 import type { Effect, NewValue } from '../../src/log/writer.js'
 import { SimulatedTime } from '../../src/native/manual-time.js'
 
-const readers: ExpiryGuard = { hide: async () => 1 }
+const readers: Expirer = { hide: async () => 1 }
 
 test('a rule that is removed while it is applied hides nothing more', async () => {
   const steps: ((hidden: number | null) => void)[] = []

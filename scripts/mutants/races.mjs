@@ -173,7 +173,7 @@ export const races = [
     name: 'statement-outlives-its-rollback',
     workload: 'tables',
     mode: 'embedded',
-    edits: [['sql/guard.ts', 'guarded(this, connection)', 'connection']],
+    edits: [['sql/interceptor.ts', 'intercepted(this, connection)', 'connection']],
   },
   {
     name: 'command-follows-a-rival',

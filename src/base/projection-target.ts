@@ -25,7 +25,7 @@ export interface TargetState {
  */
 export type Steps<Result = void> = Generator<unknown, Result, unknown>
 
-export interface SavedState {
+export interface StoredTargetState {
   readonly state: TargetState
   /** The digest of the match that may move the checkpoint. Earlier releases do not record theirs. */
   readonly match: string | undefined
@@ -40,18 +40,26 @@ export interface Transaction<Sql> {
   callOrUndo(work: (sql: Sql) => unknown, isSkipped: (error: unknown) => boolean): Steps<boolean>
 }
 
-export type Work<Sql> = (transaction: Transaction<Sql>) => Steps
+export type TransactionWork<Sql> = (transaction: Transaction<Sql>) => Steps
 
 export interface ProjectionTarget<Sql> {
   /** Reads the state, and creates it if it is missing. */
-  read(): Promise<SavedState>
+  read(): Promise<StoredTargetState>
   /**
    * Does the work and stores `next` in one transaction. Returns false without doing it if the state is not `expected`,
    * or belongs to another definition.
    */
-  commit(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
+  commit(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    work: TransactionWork<Sql>,
+  ): Promise<boolean>
   /** Like `commit()`, for work that replaces the tables, whichever definition has built them. */
-  reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean>
+  reset(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    work: TransactionWork<Sql>,
+  ): Promise<boolean>
   /**
    * Hands the checkpoint from one match to another, wherever it is by now, and returns it. Returns undefined if the id, the
    * revision or the match has changed.

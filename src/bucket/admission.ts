@@ -16,8 +16,8 @@ import { dateNow } from '../base/platform.js'
 import type { BucketReason } from '../types/index.js'
 import { timeAt } from './clock.js'
 import { unlistedColdSegment } from './files.js'
-import { digestOf, isOfStateLog, type Point, type Span, type StoredFile } from './format.js'
-import { endsBefore, type Head, type History } from './history.js'
+import { digestOf, type HistorySpan, isOfStateLog, type Point, type StoredFile } from './format.js'
+import { type BucketHistory, endsBefore, type Head } from './history.js'
 import { leaseOf } from './keys.js'
 import type { BucketLease, Holder } from './lease.js'
 import type { Moment } from './source.js'
@@ -27,16 +27,16 @@ import { unlessMissing } from './work.js'
 const MAX_HANDOVERS = 32
 
 /** The part of the history from which a directory was restored, and the lease that it took for the restore. */
-export interface Origin extends Span {
+export interface RestoreOrigin extends HistorySpan {
   readonly lease: string
 }
 
 /** What is known of a directory that wants a prefix. */
-export interface Claim {
+export interface PrefixClaim {
   readonly holder: Holder
   /** The URL of the last prefix that has accepted the directory, or the directory of which it is a copy. */
   readonly recorded: string | undefined
-  readonly origin: Origin | undefined
+  readonly origin: RestoreOrigin | undefined
   /** Whether `Store.restore()` has made it. */
   readonly isRestored: boolean
   /** Whether a maintenance command has opened it, and not its service. */
@@ -67,13 +67,13 @@ const diverged = (problem: string, advice = CHOOSE): Objection => ({
 })
 
 /** What a prefix holds, as seen for one directory. */
-export class Admission {
+export class PrefixCheck {
   /** The last restore point that can be read. */
   readonly head: Head | undefined
   /** Allows this directory to override all objections, until anyone puts a manifest. */
   readonly permit: string
-  readonly #history: History
-  readonly #claim: Claim
+  readonly #history: BucketHistory
+  readonly #claim: PrefixClaim
   readonly #lease: BucketLease | undefined
   readonly #hasManifest: boolean
   /** Whether damaged objects follow the head. */
@@ -82,8 +82,8 @@ export class Admission {
   #continuesValues = false
 
   private constructor(
-    history: History,
-    claim: Claim,
+    history: BucketHistory,
+    claim: PrefixClaim,
     lease: BucketLease | undefined,
     newest: string | undefined,
     head: Head | undefined,
@@ -98,17 +98,17 @@ export class Admission {
 
   /** `lease` is the greatest one before the directory has taken its own. */
   static async read(
-    history: History,
-    claim: Claim,
+    history: BucketHistory,
+    claim: PrefixClaim,
     lease: BucketLease | undefined,
-  ): Promise<Admission> {
+  ): Promise<PrefixCheck> {
     const { origin } = claim
     try {
       const newest = await history.newest()
       // Ignore what the previous writer uploaded after this directory's restore started. It was never confirmed.
       const isLate = newest && origin && leaseOf(newest.key) < origin.lease
       const manifest = (isLate && (await history.manifest(origin.manifest, origin.end))) || newest
-      return new Admission(
+      return new PrefixCheck(
         history,
         claim,
         lease,
@@ -119,7 +119,7 @@ export class Admission {
       unlessMissing(error)
       const intact = await history.newestIntact()
       const head = intact && (await history.headOf(intact, unlessMissing))
-      const admission = new Admission(history, claim, lease, await history.newestKey(), head)
+      const admission = new PrefixCheck(history, claim, lease, await history.newestKey(), head)
       admission.#isDamaged = true
       return admission
     }

@@ -6,12 +6,12 @@ import { finishRestore, restoreRange } from '../native/binding.js'
 import { coldName, indexName } from './files.js'
 import {
   damaged,
+  type FileRange,
   type Increment,
   isOfStateLog,
   type LogEnd,
   lengthOf,
   objectsOf,
-  type Range,
   type RestoredPoint,
   type StoredFile,
   type StoredRange,
@@ -35,14 +35,14 @@ const identityOf = (file: StoredFile): string =>
   [file.compressed, ...objectsOf({ files: [file] }).map(({ key }) => key)].join()
 
 /** A subset of a store's files: segments of the log by number, and optionally the whole state log. */
-export interface Selection {
+export interface FileSelection {
   readonly segments: readonly number[]
   readonly stateLog: boolean
 }
 
 export class Download {
   readonly #folder: string
-  readonly #selection: Selection | undefined
+  readonly #selection: FileSelection | undefined
   readonly #keepsCold: boolean
   readonly #written = new Map<string, DownloadedFile>()
 
@@ -52,7 +52,7 @@ export class Download {
     {
       selection,
       keepsCold = false,
-    }: { readonly selection?: Selection; readonly keepsCold?: boolean } = {},
+    }: { readonly selection?: FileSelection; readonly keepsCold?: boolean } = {},
   ) {
     this.#folder = folder
     this.#keepsCold = keepsCold
@@ -148,7 +148,7 @@ export class Download {
 
   async #expand(
     name: string,
-    { offset, length }: Range,
+    { offset, length }: FileRange,
     bytes: Uint8Array,
     where: string,
   ): Promise<void> {

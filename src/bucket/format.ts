@@ -47,13 +47,13 @@ export interface Point {
 }
 
 /** A byte range of a file. `size` is its length after compression. */
-export interface Range {
+export interface FileRange {
   readonly offset: number
   readonly length: number
   readonly size: number
 }
 
-export interface StoredRange extends Range {
+export interface StoredRange extends FileRange {
   readonly key: string
   readonly sha256: string
 }
@@ -82,7 +82,7 @@ export interface NamedRange extends StoredRange {
 }
 
 /** A manifest and its increments, up to but excluding the number `end`. */
-export interface Span {
+export interface HistorySpan {
   readonly manifest: string
   readonly end: number
 }
@@ -90,7 +90,7 @@ export interface Span {
 /** A restore point, and the manifest and increments that lead to it. */
 export interface RestoredPoint {
   readonly point: Point
-  readonly span: Span
+  readonly span: HistorySpan
 }
 
 /** The settings with which a store was last written. See recorded-settings.ts. */
@@ -108,7 +108,7 @@ export interface Manifest {
   /** The number of the first increment after this manifest. */
   readonly next: number
   /** The history before this manifest. It is absent in the first manifest, and after a purge. */
-  readonly parent?: Span
+  readonly parent?: HistorySpan
   readonly files: readonly StoredFile[]
   /** The id of the directory that has uploaded it. */
   readonly directory?: string | undefined
@@ -120,7 +120,7 @@ export interface Manifest {
   readonly settings?: RecordedSettings | undefined
 }
 
-export interface AppendedRange extends Range {
+export interface AppendedRange extends FileRange {
   readonly name: string
   readonly salt: string
 }
@@ -308,7 +308,7 @@ const isStoredRange = shape(STORED)
 const areContiguous: Check = (objects) => {
   if (!listOf(isStoredRange)(objects)) return false
   let end = 0
-  for (const { offset, length } of objects as Range[]) end = offset === end ? end + length : -1
+  for (const { offset, length } of objects as FileRange[]) end = offset === end ? end + length : -1
   return end > 0
 }
 

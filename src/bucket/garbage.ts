@@ -4,7 +4,7 @@ import { Task } from '../base/loop/task.js'
 import { Waiters } from '../base/loop/waiters.js'
 import { historyTime } from './clock.js'
 import { objectsOf } from './format.js'
-import type { History, KeyedManifest } from './history.js'
+import type { BucketHistory, KeyedManifest } from './history.js'
 import { FOLDERS, incrementNumber, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import type { Times } from './times.js'
 import { inParallel, SMALL_AT_ONCE, unlessMissing } from './work.js'
@@ -22,7 +22,7 @@ export interface Garbage {
  * confirmed its lease afterwards, and must upload no file meanwhile. No later manifest names any of these objects.
  */
 export async function findGarbage(
-  history: History,
+  history: BucketHistory,
   newest: KeyedManifest,
   historyMs: number,
 ): Promise<Garbage> {
@@ -56,7 +56,7 @@ export async function findGarbage(
 
 /** Deletes garbage beside all other work, because a week of increments can take an hour. */
 export class Collector {
-  readonly #history: History
+  readonly #history: BucketHistory
   readonly #keys = new Set<string>()
   /** Set until a listing of the increments has been deleted to its end. */
   #hasIncrement: Garbage['hasIncrement']
@@ -65,7 +65,11 @@ export class Collector {
   readonly #task: Task
 
   /** `report` is called after each attempt, with the error if there was one. */
-  constructor(history: History, { retryMs, sealedMs }: Times, report: (error: unknown) => void) {
+  constructor(
+    history: BucketHistory,
+    { retryMs, sealedMs }: Times,
+    report: (error: unknown) => void,
+  ) {
     this.#history = history
     const note = (error: unknown): undefined => {
       report(error)

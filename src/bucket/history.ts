@@ -42,7 +42,7 @@ export function endsBefore(
   )
 }
 
-export class History {
+export class BucketHistory {
   readonly bucket: Bucket
   readonly signal: AbortSignal | undefined
 

@@ -14,7 +14,7 @@ import { printable } from '../base/printable.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import { serverTime, serverTimes, TOLERANCE_MS } from './clock.js'
 import { isRestoredPoint, type RestoredPoint } from './format.js'
-import { History } from './history.js'
+import { BucketHistory } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
 import { probe } from './probe.js'
 import type { Times } from './times.js'
@@ -169,7 +169,7 @@ const watching = ({ label }: Bucket, { leaseMs }: Times): Error =>
 export const releasedLease = (end: RestoredPoint, cutTo: number | undefined): Buffer =>
   Buffer.from(stringifyJson({ directory: '', host: '', at: dateNow(), released: true, end, cutTo }))
 
-export class Lease {
+export class HeldLease {
   readonly id: string
   readonly inherited: InheritedFields
   readonly #bucket: Bucket
@@ -196,11 +196,11 @@ export class Lease {
     before: BucketLease | undefined,
     signal: AbortSignal | undefined,
     suffix = randomId(),
-  ): Promise<Lease> {
+  ): Promise<HeldLease> {
     // Even if the leases were deleted, the new manifests must sort after the old ones.
-    const newest = await new History(bucket, signal).newestKey()
+    const newest = await new BucketHistory(bucket, signal).newestKey()
     const greatest = [before?.id, newest && leaseOf(newest)].filter(Boolean).sort().at(-1)
-    const lease = new Lease(bucket, holder, leaseAfter(greatest, suffix), before)
+    const lease = new HeldLease(bucket, holder, leaseAfter(greatest, suffix), before)
     invariant(
       lease.id > (greatest ?? ''),
       'a new lease sorts after all earlier leases and manifests',

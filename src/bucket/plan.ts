@@ -9,7 +9,7 @@ import {
   type RestoredPoint,
   type StoredRange,
 } from './format.js'
-import { endsBefore, type History, type KeyedManifest } from './history.js'
+import { type BucketHistory, endsBefore, type KeyedManifest } from './history.js'
 import { incrementKey, leaseOf } from './keys.js'
 import { greatestLease } from './lease.js'
 import type { Times } from './times.js'
@@ -32,13 +32,13 @@ function excess({ at, log }: Point, asOf: AsOf): number {
   return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
 }
 
-const hasAmbiguousTime = ({ bucket }: History, point: Point, asOf: AsOf): boolean =>
+const hasAmbiguousTime = ({ bucket }: BucketHistory, point: Point, asOf: AsOf): boolean =>
   asOf !== undefined && 'time' in asOf && mayBeLaterThan(point, asOf.time, timeAt(bucket))
 
 const describe = ({ at, log }: Point): string =>
   `${new Date(at).toISOString()}, ${log.events === 0 ? 'before the first event' : `at position ${log.events - 1}`}`
 
-export async function newestOrMissing(history: History): Promise<KeyedManifest> {
+export async function newestOrMissing(history: BucketHistory): Promise<KeyedManifest> {
   const newest = await history.newest()
   if (newest !== undefined) return newest
   const message = `${history.bucket.label} has no backup. Check the bucket's name and the prefix.`
@@ -47,7 +47,7 @@ export async function newestOrMissing(history: History): Promise<KeyedManifest> 
 
 /** Rejects if the history ends before what its writer is known to have uploaded. A server gets time to show the rest. */
 export async function awaitWholeHistory(
-  history: History,
+  history: BucketHistory,
   { renewMs, pollMs }: Times,
 ): Promise<void> {
   const { bucket, signal } = history
@@ -66,7 +66,7 @@ export async function awaitWholeHistory(
 }
 
 /** Returns the oldest and the newest restore point. */
-export async function availablePoints(history: History): Promise<readonly [Point, Point]> {
+export async function availablePoints(history: BucketHistory): Promise<readonly [Point, Point]> {
   const newest = await newestOrMissing(history)
   let oldest = newest
   for await (const manifest of history.ancestry(newest)) oldest = manifest
@@ -78,7 +78,7 @@ export async function availablePoints(history: History): Promise<readonly [Point
  * plan.
  */
 export async function transfer<T>(
-  history: History,
+  history: BucketHistory,
   asOf: AsOf,
   onProgress: (progress: TransferProgress) => void,
   run: (plan: Plan) => Promise<T>,
@@ -99,7 +99,11 @@ export async function transfer<T>(
 }
 
 /** Refuses a position beyond the backup. It is probably a time in seconds, and would silently restore the newest state. */
-async function refuseUnreached(history: History, newest: KeyedManifest, asOf: AsOf): Promise<void> {
+async function refuseUnreached(
+  history: BucketHistory,
+  newest: KeyedManifest,
+  asOf: AsOf,
+): Promise<void> {
   const head = await history.headOf(newest).catch(unlessMissing)
   if (head === undefined || excess(head.point, asOf) >= 0) return
   const problem = `is a position that ${history.bucket.label} has not reached: its newest restore point is ${describe(head.point)}. A number is taken as a position. If you meant a time, pass a Date, or on the command line a time such as 2026-03-01T12:00:00Z`
@@ -108,7 +112,7 @@ async function refuseUnreached(history: History, newest: KeyedManifest, asOf: As
 
 /** What a restore has to fetch: a manifest, and the increments that may follow it. */
 export class Plan {
-  readonly history: History
+  readonly history: BucketHistory
   readonly manifest: KeyedManifest
   /** Whether the next point was left out, because its clock was behind. */
   endsBeforeAmbiguousPoint = false
@@ -121,7 +125,7 @@ export class Plan {
   #bytes = 0
 
   private constructor(
-    history: History,
+    history: BucketHistory,
     manifest: KeyedManifest,
     end: number,
     asOf: AsOf,
@@ -137,7 +141,7 @@ export class Plan {
   }
 
   static async of(
-    history: History,
+    history: BucketHistory,
     newest: KeyedManifest,
     asOf: AsOf,
     onProgress: (progress: TransferProgress) => void,

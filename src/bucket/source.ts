@@ -6,7 +6,10 @@ import type { PointTime } from './clock.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'
 
-export type Engine = Pick<NativeStore, 'pin' | 'fence' | 'hasOffloadingDue' | 'noteOffloading'>
+export type SourceEngine = Pick<
+  NativeStore,
+  'pin' | 'fence' | 'hasOffloadingDue' | 'noteOffloading'
+>
 
 export interface LocalFile {
   readonly name: string
@@ -31,7 +34,7 @@ export class Moment {
   }
 
   static async of(
-    engine: Engine,
+    engine: SourceEngine,
     store: string,
     timeOf = (): PointTime => ({ at: dateNow() }),
   ): Promise<Moment> {

@@ -3,13 +3,13 @@ import type { ErrorData } from '../base/error-data.js'
 import { isBucketConflict } from '../base/errors.js'
 import type { UploadStatus } from './status.js'
 
-export type Work = 'round' | 'manifest' | 'lease' | 'garbage' | 'loss'
+export type UploaderJob = 'round' | 'manifest' | 'lease' | 'garbage' | 'loss'
 
 type Progress = Omit<UploadStatus, 'problem' | 'isBlocked'>
 type Report = (status: UploadStatus, blockingProblem: ErrorData | undefined) => void
 
 export class StatusReporter {
-  readonly #problems = new Map<Work, ErrorData>()
+  readonly #problems = new Map<UploaderJob, ErrorData>()
   readonly #report: Report
   #progress: Progress
 
@@ -27,7 +27,7 @@ export class StatusReporter {
     return [...this.#problems].find(([task]) => task !== 'garbage' && task !== 'loss')?.[1]
   }
 
-  hasFailed(task: Work): boolean {
+  hasFailed(task: UploaderJob): boolean {
     return this.#problems.has(task)
   }
 
@@ -41,12 +41,12 @@ export class StatusReporter {
     )
   }
 
-  succeeded(task: Work): void {
+  succeeded(task: UploaderJob): void {
     this.#problems.delete(task)
     this.update()
   }
 
-  failed(task: Work, problem: ErrorData): void {
+  failed(task: UploaderJob, problem: ErrorData): void {
     // Keep reporting a conflict for as long as it blocks writes.
     if (!isBucketConflict(this.#problems.get(task))) this.#problems.set(task, problem)
     this.update()

@@ -3,21 +3,21 @@
 import { fromNative, hasCode } from '../base/errors.js'
 import { invariant } from '../base/invariant.js'
 import { dateNow, now } from '../base/platform.js'
-import { Admission, type Claim } from './admission.js'
+import { PrefixCheck, type PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { HistoryClock } from './clock.js'
 import { lostObject } from './cold-reads.js'
 import { StoredFiles } from './files.js'
-import { encodeManifest, objectsOf, type RecordedSettings, type Span } from './format.js'
+import { encodeManifest, type HistorySpan, objectsOf, type RecordedSettings } from './format.js'
 import { Collector, findGarbage } from './garbage.js'
-import { History, type KeyedManifest } from './history.js'
+import { BucketHistory, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
 import { manifestKey } from './keys.js'
 import {
   awaitFreeLease,
   type BucketLease,
   greatestLease,
-  Lease,
+  HeldLease,
   type LeaseWaitOptions,
 } from './lease.js'
 import { OffloadBatch } from './offloading.js'
@@ -48,7 +48,7 @@ export interface Purge {
 }
 
 /** A store that wants to become the bucket's writer. */
-export interface Candidate extends LeaseWaitOptions, Claim {
+export interface WriterCandidate extends LeaseWaitOptions, PrefixClaim {
   /** The random part of the lease's id. It stays the same until a tenure has begun. */
   readonly leaseSuffix: string
   readonly given: GivenSettings
@@ -65,7 +65,7 @@ export interface Candidate extends LeaseWaitOptions, Claim {
 }
 
 export class Tenure {
-  readonly lease: Lease
+  readonly lease: HeldLease
   readonly increments: Increments
   readonly clock: HistoryClock
   readonly collector: Collector
@@ -76,15 +76,15 @@ export class Tenure {
   /** Set if the last manifest names a cold segment whose object is gone. */
   loss: Error | undefined
   readonly #bucket: Bucket
-  readonly #history: History
-  readonly #candidate: Candidate
+  readonly #history: BucketHistory
+  readonly #candidate: WriterCandidate
   readonly #settings: RecordedSettings
   /** How long restore points are kept. It is infinite if unknown, and then only purges collect garbage. */
   readonly #historyMs: number
   readonly #files: StoredFiles
   readonly #ending = new AbortController()
   /** The history that the bucket had before this tenure's first manifest. */
-  readonly #adopted: Span | undefined
+  readonly #adopted: HistorySpan | undefined
   readonly #handovers: readonly string[]
   #newest: KeyedManifest | undefined
   /**
@@ -107,9 +107,9 @@ export class Tenure {
 
   private constructor(
     bucket: Bucket,
-    lease: Lease,
-    candidate: Candidate,
-    { head, point, handovers }: Admission,
+    lease: HeldLease,
+    candidate: WriterCandidate,
+    { head, point, handovers }: PrefixCheck,
   ) {
     const { given, holder, times, warn, onCollection, firstMark } = candidate
     const { settings: ofBucket, directory } = head?.manifest ?? {}
@@ -125,7 +125,7 @@ export class Tenure {
     this.clock = new HistoryClock(bucket, point, this.#historyMs, warn)
     this.adoptedPosition = (head?.point.log.events ?? 0) - 1
     this.#bucket = bucket
-    this.#history = new History(bucket, this.signal)
+    this.#history = new BucketHistory(bucket, this.signal)
     this.collector = new Collector(this.#history, times, (error) => onCollection(error, this))
     this.#candidate = candidate
     this.#files = new StoredFiles(bucket, lease.id)
@@ -135,9 +135,9 @@ export class Tenure {
   }
 
   /** Takes over the bucket. The order of these steps is what makes that safe: see docs/internals/bucket.md. */
-  static async begin(bucket: Bucket, candidate: Candidate): Promise<Tenure> {
+  static async begin(bucket: Bucket, candidate: WriterCandidate): Promise<Tenure> {
     const { holder, signal, leaseSuffix } = candidate
-    const history = new History(bucket, signal)
+    const history = new BucketHistory(bucket, signal)
     const check = async (lease: BucketLease | undefined, isWaiting = false): Promise<void> => {
       const isOwn = lease === undefined || lease.directory === holder.directory
       if (!isOwn) candidate.onOtherWriter()
@@ -159,7 +159,7 @@ export class Tenure {
     })
     // Check before taking the lease, so that a stale copy displaces nobody.
     await check(before)
-    const lease = await Lease.take(bucket, holder, before, signal, leaseSuffix)
+    const lease = await HeldLease.take(bucket, holder, before, signal, leaseSuffix)
     try {
       return await withAdmission(history, candidate, before, async (admission, moment) => {
         await admission.refuse(moment)
@@ -343,12 +343,12 @@ export class Tenure {
 
 /** Reads what the prefix holds, pins the directory's files, and passes both to `work`. */
 async function withAdmission<T>(
-  history: History,
-  candidate: Candidate,
+  history: BucketHistory,
+  candidate: WriterCandidate,
   lease: BucketLease | undefined,
-  work: (admission: Admission, moment: Moment) => Promise<T>,
+  work: (admission: PrefixCheck, moment: Moment) => Promise<T>,
 ): Promise<T> {
-  const admission = await Admission.read(history, candidate, lease)
+  const admission = await PrefixCheck.read(history, candidate, lease)
   for (;;) {
     const moment = await candidate.pin()
     try {

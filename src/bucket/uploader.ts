@@ -19,20 +19,20 @@ import { within } from '../base/loop/time.js'
 import { Waiters } from '../base/loop/waiters.js'
 import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
 import type { NativeProblem } from '../native/binding.js'
-import type { Claim } from './admission.js'
+import type { PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { randomId } from './keys.js'
 import { LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
-import { type Engine, Moment } from './source.js'
+import { Moment, type SourceEngine } from './source.js'
 import { firstStatus, type UploadStatus } from './status.js'
-import { StatusReporter, type Work } from './status-reporter.js'
-import { type Candidate, type Purge, Tenure } from './tenure.js'
+import { StatusReporter, type UploaderJob } from './status-reporter.js'
+import { type Purge, Tenure, type WriterCandidate } from './tenure.js'
 import type { Times } from './times.js'
 
 export interface UploaderSettings
-  extends Claim,
-    Pick<Candidate, 'given' | 'recordedSettings' | 'firstMark'> {
+  extends PrefixClaim,
+    Pick<WriterCandidate, 'given' | 'recordedSettings' | 'firstMark'> {
   /** The store's id. */
   readonly store: string
   readonly intervalMs: number
@@ -74,7 +74,7 @@ export class Uploader {
   /** Settles with the first attempt to take the lease. */
   readonly started: Promise<void>
   readonly #bucket: Bucket
-  readonly #engine: Engine
+  readonly #engine: SourceEngine
   readonly #settings: UploaderSettings
   readonly #hooks: UploaderHooks
   readonly #ended: Promise<void>
@@ -101,7 +101,12 @@ export class Uploader {
   /** Whether closing waits for a manifest of rewritten segments. */
   #awaitsManifest = false
 
-  constructor(bucket: Bucket, engine: Engine, settings: UploaderSettings, hooks: UploaderHooks) {
+  constructor(
+    bucket: Bucket,
+    engine: SourceEngine,
+    settings: UploaderSettings,
+    hooks: UploaderHooks,
+  ) {
     this.#bucket = bucket
     this.#engine = engine
     this.#settings = settings
@@ -402,7 +407,7 @@ export class Uploader {
   /**
    * Records the outcome of a task, and ends the tenure if the lease is lost. Returns the error to pass on to callers.
    */
-  #note(task: Work, thrown: unknown, tenure: Tenure | undefined): unknown {
+  #note(task: UploaderJob, thrown: unknown, tenure: Tenure | undefined): unknown {
     // A task that fails after its tenure has ended fails for the same reason.
     if (tenure?.signal.aborted) return tenure.signal.reason
     const error = thrown instanceof LeaseVanished ? this.#vanished() : fromNative(thrown)

@@ -1,6 +1,6 @@
 // The options that name a store's bucket and control uploads to it.
 import type { BucketOptions } from '../types/index.js'
-import { byteCount, type Options, UsageError, type Values, variable } from './command.js'
+import { byteCount, type Options, type OptionValues, UsageError, variable } from './command.js'
 import { secondsOf } from './filters.js'
 
 /** The option of all commands that open the files of a store. */
@@ -43,7 +43,7 @@ export const UPLOADS = {
 } as const satisfies Options
 
 /** Returns the bucket from the flags or the environment, or undefined if neither names one. */
-export function bucketOf(values: Values<typeof UPLOADS>): BucketOptions | undefined {
+export function bucketOf(values: OptionValues<typeof UPLOADS>): BucketOptions | undefined {
   const url = values.bucket ?? variable('TETRALOG_BUCKET')
   const duration = (name: 'bucket-interval' | 'bucket-history'): number | undefined => {
     const text = values[name]
@@ -60,7 +60,7 @@ export function bucketOf(values: Values<typeof UPLOADS>): BucketOptions | undefi
 }
 
 /** Like `bucketOf()`, for a command that keeps uploading. */
-export function uploadsOf(values: Values<typeof UPLOADS>): BucketOptions | undefined {
+export function uploadsOf(values: OptionValues<typeof UPLOADS>): BucketOptions | undefined {
   const bucket = bucketOf(values)
   const localBytes =
     byteCount(values['local-bytes'], '--local-bytes') ??

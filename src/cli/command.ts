@@ -23,7 +23,7 @@ export interface Option {
 
 export type Options = Readonly<Record<string, Option>>
 
-export type Values<O extends Options> = {
+export type OptionValues<O extends Options> = {
   readonly [K in keyof O]?: O[K]['type'] extends 'boolean'
     ? boolean
     : O[K] extends { readonly multiple: true }
@@ -32,10 +32,10 @@ export type Values<O extends Options> = {
 }
 
 /** What a command's `run()` receives: the parsed command line, and where to write. */
-export interface Call<O extends Options> {
+export interface Invocation<O extends Options> {
   /** The positional arguments. */
   readonly args: readonly string[]
-  readonly values: Values<O>
+  readonly values: OptionValues<O>
   readonly terminal: Terminal
   /** Aborted by ^C, and by other signals that end a process. */
   readonly signal: AbortSignal
@@ -45,7 +45,7 @@ export interface Call<O extends Options> {
  * The declaration of a command. Its texts appear both in the terminal and in the reference, so they are plain text: put
  * literal values and commands in single quotes, which the reference shows as code.
  */
-export interface Command<O extends Options = Options> {
+export interface CliCommand<O extends Options = Options> {
   readonly summary: string
   /** The positional arguments, such as `DIR [FILE...]`. Brackets mark optional ones, and three dots allow any number. */
   readonly usage: string
@@ -60,7 +60,7 @@ export interface Command<O extends Options = Options> {
   /** The pages of the manual that explain the command's task, as paths within the package. */
   readonly manual?: readonly string[]
   /** Returns the exit code, if it is not 0. */
-  run(call: Call<O>): Promise<number | undefined>
+  run(call: Invocation<O>): Promise<number | undefined>
 }
 
 /** Options of all commands that print a list or a report. */
@@ -74,8 +74,8 @@ export const FAILED = 1
 export const DAMAGED = 3
 
 /** Declares a command, so that `run()` gets option values with their exact types. */
-export function command<const O extends Options>(definition: Command<O>): Command {
-  return definition as unknown as Command
+export function command<const O extends Options>(definition: CliCommand<O>): CliCommand {
+  return definition as unknown as CliCommand
 }
 
 /** A mistake in the command line. It ends the command with exit code 2. */
@@ -110,9 +110,9 @@ const NUMBER = /^-(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i
 
 /** Parses what follows a command's name, or throws a `UsageError`. */
 export function parseCommandLine(
-  { options, usage }: Command,
+  { options, usage }: CliCommand,
   argv: readonly string[],
-): { args: string[]; values: Values<Options> } {
+): { args: string[]; values: OptionValues<Options> } {
   const config = Object.entries(options).map(([name, { type, multiple = false, short }]) => [
     name,
     { type, multiple, ...(short && { short }) },
@@ -145,7 +145,7 @@ export function parseCommandLine(
     }
   }
   checkArgumentCount(args, usage)
-  return { args, values: values as Values<Options> }
+  return { args, values: values as OptionValues<Options> }
 }
 
 interface OptionToken {

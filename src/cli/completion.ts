@@ -1,7 +1,7 @@
 // Shell completion scripts, generated from the commands.
-import { type Command, command, type Option, UsageError } from './command.js'
+import { type CliCommand, command, type Option, UsageError } from './command.js'
 
-type Commands = Readonly<Record<string, Command>>
+type Commands = Readonly<Record<string, CliCommand>>
 
 const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
 
@@ -94,7 +94,7 @@ function fish(commands: Commands): string {
 const SHELLS: Readonly<Record<string, (commands: Commands) => string>> = { bash, zsh, fish }
 
 /** Declares the `completion` command. It takes the commands as a function, because it is one of them. */
-export function completionOf(commands: () => Commands): Command {
+export function completionOf(commands: () => Commands): CliCommand {
   return command({
     summary: 'print a completion script for bash, zsh or fish',
     usage: 'SHELL',

@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises'
 import { TetralogError } from '../base/errors.js'
 import type { Store } from '../store.js'
 import type { Deleted, DeleteOptions, Deletion, Filter } from '../types/index.js'
-import { type Call, UsageError } from './command.js'
+import { type Invocation, UsageError } from './command.js'
 import { type FILTERS, filterOf } from './filters.js'
 import { type STORE, withReader, withWriter } from './stores.js'
 import { writeList } from './table.js'
@@ -33,7 +33,7 @@ const phraseFor = ({ events }: { readonly events: number }, [one, several]: Verb
   events === 1 ? one : several
 
 export async function runDeletionCommand(
-  call: Call<DeletionOptions>,
+  call: Invocation<DeletionOptions>,
   variant: DeletionCommand,
 ): Promise<undefined> {
   const { values, terminal, signal } = call

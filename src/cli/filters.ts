@@ -3,7 +3,7 @@
 import { dateOfTime, readTime } from '../base/validate/time.js'
 import { parseFilter } from '../log/codec/exact-numbers.js'
 import type { Filter, JsonMatch } from '../types/index.js'
-import { type Options, UsageError, type Values } from './command.js'
+import { type Options, type OptionValues, UsageError } from './command.js'
 
 const globOption = (of: string) =>
   ({
@@ -66,7 +66,7 @@ export const FILTERS = {
   },
 } as const satisfies Options
 
-type FilterValues = Values<typeof FILTERS>
+type FilterValues = OptionValues<typeof FILTERS>
 
 /** Returns the filter that the options describe. */
 export function filterOf(values: FilterValues): Filter {

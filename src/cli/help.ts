@@ -1,7 +1,7 @@
 // The help texts, generated from the commands.
-import type { Command, Option } from './command.js'
+import type { CliCommand, Option } from './command.js'
 
-export function overview(commands: Readonly<Record<string, Command>>): string {
+export function overview(commands: Readonly<Record<string, CliCommand>>): string {
   const lines = Object.entries(commands).map(
     ([name, { summary }]) => `  ${name.padEnd(13)}${summary}`,
   )
@@ -16,7 +16,7 @@ Output is a table on a terminal. In a pipe it is JSON, with one object per line.
 
 export function helpOf(
   name: string,
-  { summary, usage, options, examples, notes, manual }: Command,
+  { summary, usage, options, examples, notes, manual }: CliCommand,
 ): string {
   const all = Object.entries(options)
   const labels = all.map(labelOf)

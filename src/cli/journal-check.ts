@@ -13,13 +13,13 @@ import { contextOf } from '../store.js'
 import type { Journal } from '../types/index.js'
 import {
   type CheckResult,
-  type Copy,
+  type CopyVerdict,
   checkJournal,
   isSameExtent,
-  type Verdict,
+  type StoreCopy,
 } from './cluster/check.js'
 import { isComplete, runningNode, savedIndexOf } from './cluster/status.js'
-import { type Call, DAMAGED, FAILED, UsageError } from './command.js'
+import { DAMAGED, FAILED, type Invocation, UsageError } from './command.js'
 import { type JOURNAL, journalWords, requiredJournal, withJournalAdvice } from './journals.js'
 import { KEYS, readKeys } from './keys.js'
 import { SERVER } from './servers.js'
@@ -27,10 +27,10 @@ import { type STORE, withReader } from './stores.js'
 import { counted } from './terminal.js'
 import { shellWord } from './text.js'
 
-type CheckCall = Call<typeof JOURNAL & typeof STORE>
+type CheckCall = Invocation<typeof JOURNAL & typeof STORE>
 
 /** What was read from one of the named nodes or backups. */
-interface CopyStatus extends Copy {
+interface CopyStatus extends StoreCopy {
   readonly name: string
   readonly running: boolean
   /** Whether no node has ever run in the directory. */
@@ -41,7 +41,7 @@ interface CopyStatus extends Copy {
   readonly hasLosses: boolean
 }
 
-type Assessment = CopyStatus & { readonly verdict: Verdict }
+type Assessment = CopyStatus & { readonly verdict: CopyVerdict }
 
 /** A piece of advice for the operator, and the command that carries it out. */
 interface Step {
@@ -49,7 +49,7 @@ interface Step {
   readonly command?: string
 }
 
-const VERDICTS: Readonly<Record<Verdict, string>> = {
+const VERDICTS: Readonly<Record<CopyVerdict, string>> = {
   fits: 'it fits',
   ahead: 'it has entries that the journal has lost',
   differs: 'it has applied entries that differ from the journal',
@@ -60,7 +60,7 @@ const VERDICTS: Readonly<Record<Verdict, string>> = {
 
 /** Runs `work` with the journal that the options name. Its calls time out, and a signal closes it. */
 export async function withJournal<T>(
-  { values, signal }: Call<typeof JOURNAL>,
+  { values, signal }: Invocation<typeof JOURNAL>,
   work: (journal: Journal) => Promise<T>,
 ): Promise<T> {
   const journal = new TimeoutJournal(await requiredJournal(values), JOURNAL_TIMEOUT_MS)
@@ -93,7 +93,7 @@ export function check(call: CheckCall, names: readonly string[]): Promise<number
     }
     const checked = await checkJournal({ journal, keys }, found, signal, terminal.progress)
     const { first, last, store, fault, verdicts } = checked
-    const copies = found.map((copy, nth) => ({ ...copy, verdict: verdicts[nth] as Verdict }))
+    const copies = found.map((copy, nth) => ({ ...copy, verdict: verdicts[nth] as CopyVerdict }))
     const furthest = furthestOf(copies)
     const next = [
       ...(unread.length > 0

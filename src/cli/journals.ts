@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url'
 import { isUnavailable, withAdvice } from '../cluster/errors.js'
 import { checkedJournal } from '../cluster/options.js'
 import type { Journal } from '../types/index.js'
-import { type Options, UsageError, type Values, variable } from './command.js'
+import { type Options, type OptionValues, UsageError, variable } from './command.js'
 import { shellWord } from './text.js'
 
 export const JOURNAL = {
@@ -22,7 +22,7 @@ export const JOURNAL = {
   },
 } as const satisfies Options
 
-type JournalValues = Values<typeof JOURNAL>
+type JournalValues = OptionValues<typeof JOURNAL>
 
 const KINDS = [
   {

@@ -6,11 +6,11 @@ import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
 import { plainText } from '../base/plain-text.js'
-import { ENCRYPTION_ADVICE } from '../log/codec/envelope.js'
 import { lacksKeys } from '../log/info.js'
+import { ENCRYPTION_ADVICE } from '../log/personal/codec/envelope.js'
 import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
-import { type Options, UsageError, type Values } from './command.js'
+import { type Options, type OptionValues, UsageError } from './command.js'
 import type { Terminal } from './terminal.js'
 
 /** Options of all commands that open the files of a store. */
@@ -48,14 +48,16 @@ export const SINCE = {
 } as const satisfies Options
 
 /** Returns the text of the head that --since names. */
-export async function readSince({ since }: Values<typeof SINCE>): Promise<string | undefined> {
+export async function readSince({
+  since,
+}: OptionValues<typeof SINCE>): Promise<string | undefined> {
   const head =
     since === undefined ? undefined : plainText(await readFileAtMost(since, SMALL_FILE_BYTES))
   trustedHead(head, 'the file of --since')
   return head
 }
 
-export type KeyValues = Values<typeof KEYS & typeof SIGNER>
+export type KeyValues = OptionValues<typeof KEYS & typeof SIGNER>
 
 function secretOf(file: string | undefined, variable: string): Secret | undefined {
   if (file !== undefined) return { file }

@@ -5,7 +5,7 @@ import { printable } from '../base/printable.js'
 import { suggest } from '../base/validate/suggestion.js'
 import { version } from '../native/binding.js'
 import { isServerUrl } from '../rpc/address.js'
-import { type Command, FAILED, parseCommandLine, UsageError } from './command.js'
+import { type CliCommand, FAILED, parseCommandLine, UsageError } from './command.js'
 import { append } from './commands/append.js'
 import { backup } from './commands/backup.js'
 import { browse } from './commands/browse.js'
@@ -38,11 +38,11 @@ import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
 import { isJournalUrl } from './journals.js'
 import { withKeyAdvice } from './keys.js'
-import { OutputClosed, type Streams, Terminal } from './terminal.js'
+import { OutputClosed, type StandardStreams, Terminal } from './terminal.js'
 import { withoutPasswords } from './text.js'
 
 /** All commands, in the order of the help and the reference. */
-export const COMMANDS: Readonly<Record<string, Command>> = {
+export const COMMANDS: Readonly<Record<string, CliCommand>> = {
   info,
   read,
   follow,
@@ -105,7 +105,7 @@ export class Interrupted extends Error {
 /** Runs a command line, and returns its exit code. Aborting `stop` ends the command early. */
 export async function run(
   args: readonly string[],
-  streams: Streams,
+  streams: StandardStreams,
   stop: AbortController,
 ): Promise<number> {
   // If stderr itself fails, there is nowhere to report that.
@@ -131,7 +131,7 @@ export async function run(
 
 async function runCommand(
   [name, ...argv]: readonly string[],
-  streams: Streams,
+  streams: StandardStreams,
   stop: AbortController,
 ): Promise<number> {
   if (name === undefined || name === 'help' || name === '--help' || name === '-h') {
@@ -171,13 +171,13 @@ async function runCommand(
   return code ?? 0
 }
 
-async function print(text: string, streams: Streams, stop: AbortController): Promise<void> {
+async function print(text: string, streams: StandardStreams, stop: AbortController): Promise<void> {
   const terminal = new Terminal(streams, stop, {})
   await terminal.line(text)
   await terminal.flush()
 }
 
-function commandOf(name: string): Command {
+function commandOf(name: string): CliCommand {
   const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined
   if (command !== undefined) return command
   const suggestion = suggest(name, Object.keys(COMMANDS))

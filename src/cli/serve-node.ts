@@ -6,7 +6,7 @@ import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
 import type { NodeLink, StoreOptions } from '../types/index.js'
 import type { ServeOptions } from '../types/serving.js'
-import { type Options, UsageError, type Values, variable, wholeNumber } from './command.js'
+import { type Options, type OptionValues, UsageError, variable, wholeNumber } from './command.js'
 import { JOURNAL, journalOf } from './journals.js'
 
 export const NODE = {
@@ -32,7 +32,7 @@ export const NODE = {
 type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'link'>
 
 export async function nodeOptionsOf(
-  values: Values<typeof NODE>,
+  values: OptionValues<typeof NODE>,
   tls: ServeOptions['tls'],
 ): Promise<NodeOptions> {
   const journal = await journalOf(values)
@@ -52,7 +52,7 @@ export async function nodeOptionsOf(
 function linkOf({
   'node-url': url,
   'node-token': passed,
-}: Values<typeof NODE>): NodeLink | undefined {
+}: OptionValues<typeof NODE>): NodeLink | undefined {
   if (url === undefined) {
     if (passed === undefined) return undefined
     throw new UsageError('--node-token goes with --node-url: pass the address of this node too')

@@ -5,7 +5,7 @@ import { plainLine, plainText } from '../base/plain-text.js'
 import { checkedCredentials, isServerUrl, type TlsSettings } from '../rpc/address.js'
 import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { Store } from '../store.js'
-import { type Call, type Options, UsageError, variable } from './command.js'
+import { type Invocation, type Options, UsageError, variable } from './command.js'
 
 /** Options of all commands that take a URL for DIR. */
 export const SERVER = {
@@ -30,7 +30,7 @@ export const SERVER = {
   key: { type: 'string', once: true, value: 'FILE', help: 'the private key of --cert, in PEM' },
 } as const satisfies Options
 
-type ServerCall = Call<typeof SERVER>
+type ServerCall = Invocation<typeof SERVER>
 
 export function refuseServerOptions({ values }: ServerCall): void {
   const option = Object.keys(SERVER).find((name) => name in values)
@@ -43,12 +43,12 @@ export function refuseServerOptions({ values }: ServerCall): void {
 }
 
 /** The servers that the first argument names, and the credentials for them. */
-export interface Servers extends TlsSettings {
+export interface ServerArguments extends TlsSettings {
   readonly urls: readonly URL[]
   readonly token: string | undefined
 }
 
-export async function serversOf(call: ServerCall): Promise<Servers> {
+export async function serversOf(call: ServerCall): Promise<ServerArguments> {
   const { args, values } = call
   const urls = (args[0] as string).split(',').map(urlOf)
   const { token, source } = tokenOf(call)

@@ -15,7 +15,7 @@ import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
 import type { BucketOptions } from '../types/index.js'
 import { BUCKET, bucketOf, withBucketFlags } from './buckets.js'
-import { type Call, UsageError } from './command.js'
+import { type Invocation, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { createStore } from './new-store.js'
 import { connect, explainServerError, refuseServerOptions, SERVER } from './servers.js'
@@ -23,7 +23,7 @@ import { connect, explainServerError, refuseServerOptions, SERVER } from './serv
 /** Options of all commands that take a directory or a URL for DIR. */
 export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
 
-type StoreCall = Call<typeof STORE & typeof SIGNER>
+type StoreCall = Invocation<typeof STORE & typeof SIGNER>
 type Work<T> = (store: Store) => Promise<T>
 
 export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024

@@ -13,7 +13,7 @@ export class OutputClosed extends Error {}
 export class OutputFailed extends Error {}
 
 /** The streams of a process. */
-export interface Streams {
+export interface StandardStreams {
   readonly stdin: NodeJS.ReadStream
   readonly stdout: NodeJS.WriteStream
   readonly stderr: NodeJS.WriteStream
@@ -28,13 +28,17 @@ export class Terminal {
   /** Whether to print text for people, rather than JSON. */
   readonly isTable: boolean
   readonly width: number
-  readonly streams: Streams
+  readonly streams: StandardStreams
   readonly #stop: AbortController
   #buffer = ''
   #reportedAt = 0
   #hasProgress = false
 
-  constructor(streams: Streams, stop: AbortController, flags: { json?: boolean; table?: boolean }) {
+  constructor(
+    streams: StandardStreams,
+    stop: AbortController,
+    flags: { json?: boolean; table?: boolean },
+  ) {
     const { stdout } = streams
     this.streams = streams
     this.#stop = stop

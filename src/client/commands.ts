@@ -34,7 +34,7 @@ import { errorOf, keyMissing } from './errors.js'
 import { AppendOrder } from './order.js'
 import { batchesOf } from './reads.js'
 import { CallToken } from './tokens.js'
-import type { Request, Transport } from './transport.js'
+import type { HttpTransport, TransportRequest } from './transport.js'
 import { sleep, throwIfAborted } from './waiting.js'
 
 const APPEND_KEYS = ['expect', 'unless', 'durability', 'signal'] as const
@@ -100,11 +100,11 @@ function eventsOf(decision: unknown, input: Input): readonly unknown[] {
 
 export class Commands {
   readonly #order = new AppendOrder()
-  readonly #transport: Transport
+  readonly #transport: HttpTransport
   /** For each input, the newest command and the number of commands in progress. */
   readonly #turns = new Map<string, { newest: Promise<unknown> | undefined; length: number }>()
 
-  constructor(transport: Transport) {
+  constructor(transport: HttpTransport) {
     this.#transport = transport
   }
 
@@ -285,7 +285,7 @@ export class Commands {
     path: string,
     events: readonly unknown[],
     options: Fields<(typeof APPEND_KEYS)[number]>,
-    more: Pick<Request, 'headers' | 'token' | 'turn' | 'onWritten'>,
+    more: Pick<TransportRequest, 'headers' | 'token' | 'turn' | 'onWritten'>,
     entity?: string,
   ): Promise<Receipt> {
     const { signal, unless, ...rest } = options

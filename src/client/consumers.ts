@@ -8,7 +8,7 @@ import { wellFormed } from '../base/validate/text.js'
 import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
 import { eventOf, filtersFrom, memberAfter } from './decode.js'
 import { encodeMatch, jsonOf, RawJson, randomUuid } from './encode.js'
-import type { Request, Transport } from './transport.js'
+import type { HttpTransport, TransportRequest } from './transport.js'
 
 /** The methods of `store.consumers` that a client has. */
 export type PullConsumers<Events extends EventType> = Pick<
@@ -28,11 +28,11 @@ function pathOf(name: string, action = ''): string {
   return `/consumers/${encodeURIComponent(name)}${action}`
 }
 
-export function consumersOf(transport: Transport): PullConsumers<AnyEvents> {
+export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> {
   // Created on first use, because some runtimes provide no random numbers while a module is loading.
   let ownWorker: string | undefined
   const received = new ReceivedEvents<{ lease: string; worker: unknown }>()
-  const send = (path: string, given: unknown, more?: Partial<Request>) => {
+  const send = (path: string, given: unknown, more?: Partial<TransportRequest>) => {
     const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
   }

@@ -2,7 +2,7 @@
 import { CodedError } from '../base/coded-error.js'
 
 /** Problem details (RFC 9457), with the fields of a `TetralogError`. */
-export interface Problem {
+export interface ProblemDetails {
   readonly code: string
   readonly detail: string
   readonly status?: number
@@ -11,28 +11,28 @@ export interface Problem {
   readonly [field: string]: unknown
 }
 
-export function errorOf(problem: Problem, cause?: unknown): CodedError {
+export function errorOf(problem: ProblemDetails, cause?: unknown): CodedError {
   const { code, detail, title: _, status: __, written, retryable, ...fields } = problem
   const options = cause === undefined ? undefined : { cause }
   return new CodedError({ code, message: detail, written, retryable }, fields, options)
 }
 
 /** Whether a response's body is an error from Tetralog. Gateways send problem details too. */
-export function isOwnProblem(body: unknown): body is Problem {
+export function isOwnProblem(body: unknown): body is ProblemDetails {
   return /^ERR_/.test(Object(body).code)
 }
 
 /** The errors of calls that have retried until their time ran out. */
 export const timedOut = new WeakSet<Error>()
 
-export const problemOf = (error: CodedError): Problem => ({
+export const problemOf = (error: CodedError): ProblemDetails => ({
   ...error,
   detail: error.message,
   retryable: error.retryable,
 })
 
 /** It does not say whether anything was written, because a proxy may have replaced the server's response. */
-export function foreignResponse(url: string, status: number): Problem {
+export function foreignResponse(url: string, status: number): ProblemDetails {
   const detail = `The response from ${url} has status ${status}, and is not from Tetralog: check the address, and the limits of your proxy.`
   return { code: 'ERR_FORMAT', detail, status, path: url }
 }
@@ -44,7 +44,7 @@ export function withWritten(error: unknown, written: boolean | 'unknown'): unkno
 }
 
 /** Translates ERR_NOT_FOUND, which exists only in HTTP, to the code that a `Store` uses for the same mistake. */
-export function withStoreErrorCode(problem: Problem, url: string): Problem {
+export function withStoreErrorCode(problem: ProblemDetails, url: string): ProblemDetails {
   if (problem.code !== 'ERR_NOT_FOUND') return problem
   if (problem.argument) return { ...problem, code: 'ERR_INVALID_ARGUMENT' }
   const detail = `The server at ${url} lacks a route that the client needs: upgrade it, or check the address. ${problem.detail}`

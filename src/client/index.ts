@@ -15,7 +15,7 @@ import { latestOf } from './latest.js'
 import { ClientQuery, ClientReading, READ_KEYS, windowOf } from './reads.js'
 import { ClientSubscription } from './subscription.js'
 import type { Token } from './tokens.js'
-import { Transport } from './transport.js'
+import { HttpTransport } from './transport.js'
 import type { Client, ClientOptions, DecryptOption } from './types.js'
 
 export { type ErrorCode, type ErrorDetails, TetralogError } from '../base/coded-error.js'
@@ -84,7 +84,7 @@ export function connect<Events extends EventType = AnyEvents>(
   const { token, timeoutMs = 30_000 } = readFields(options, 'options', ['token', 'timeoutMs'])
   const urls = listOf(url).map(addressOf)
   if (urls.length === 0) throw invalidArgument('url', 'must have an address')
-  const transport = new Transport(
+  const transport = new HttpTransport(
     urls,
     token as Token,
     integer(timeoutMs, 'options.timeoutMs', 1, 2 ** 30),

@@ -2,11 +2,11 @@
 import type { RecordedEvent } from '../types/index.js'
 import { batchesOf } from './reads.js'
 import { CallToken } from './tokens.js'
-import type { Transport } from './transport.js'
+import type { HttpTransport } from './transport.js'
 
 /** Returns the newest event of each entity, all as of the same position. */
 export async function latestOf(
-  transport: Transport,
+  transport: HttpTransport,
   entities: readonly string[],
 ): Promise<(RecordedEvent | undefined)[]> {
   const token = new CallToken(transport.tokens, 'read')

@@ -13,7 +13,7 @@ import type {
 } from '../types/index.js'
 import { eventOf } from './decode.js'
 import { copyOf, encodeMatch, type RawJson, timeOf } from './encode.js'
-import type { Request, Transport } from './transport.js'
+import type { HttpTransport, TransportRequest } from './transport.js'
 import type { DecryptOption } from './types.js'
 import { Unproxied } from './unproxied.js'
 import { throwIfAborted } from './waiting.js'
@@ -35,8 +35,8 @@ const isEnd = (line: string): boolean => line.startsWith('{"end":')
 
 /** Yields the events of a response in batches, and passes the content of its last line to `onEnd`. */
 export async function* batchesOf<End>(
-  transport: Transport,
-  request: Omit<Request, 'isLast'>,
+  transport: HttpTransport,
+  request: Omit<TransportRequest, 'isLast'>,
   onEnd?: (end: End) => void,
   decrypt?: boolean,
 ): AsyncGenerator<RecordedEvent[], undefined> {
@@ -58,12 +58,12 @@ export function windowOf(options: unknown, keys: readonly string[]): Window {
 }
 
 export class ClientReading extends Unproxied implements Reading<RecordedEvent> {
-  readonly #transport: Transport
+  readonly #transport: HttpTransport
   readonly #source: { readonly entity: string } | { readonly match: RawJson }
   readonly #window: Window
 
   constructor(
-    transport: Transport,
+    transport: HttpTransport,
     source: { readonly entity: string } | { readonly match: RawJson },
     window: Window,
   ) {
@@ -145,10 +145,10 @@ export class ClientReading extends Unproxied implements Reading<RecordedEvent> {
 
 export class ClientQuery extends ClientReading {
   readonly filters: readonly Filter[]
-  readonly #transport: Transport
+  readonly #transport: HttpTransport
   readonly #window: Window
 
-  constructor(transport: Transport, filters: readonly Filter[], window: Window) {
+  constructor(transport: HttpTransport, filters: readonly Filter[], window: Window) {
     super(transport, { match: encodeMatch(filters, 'filter') }, window)
     this.filters = copyOf(filters)
     this.#transport = transport

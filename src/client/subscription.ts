@@ -7,7 +7,7 @@ import { eventOf } from './decode.js'
 import type { RawJson } from './encode.js'
 import { errorOf } from './errors.js'
 import { CallToken } from './tokens.js'
-import type { Transport } from './transport.js'
+import type { HttpTransport } from './transport.js'
 import type { DecryptOption } from './types.js'
 import { Unproxied } from './unproxied.js'
 import { throwIfAborted } from './waiting.js'
@@ -46,7 +46,7 @@ export class ClientSubscription extends Unproxied implements Subscription {
     caughtUp: new Set(),
     fellBehind: new Set(),
   }
-  readonly #transport: Transport
+  readonly #transport: HttpTransport
   #token: CallToken | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
   /** How far the caller has read. It is a position until the server has sent a checkpoint. */
@@ -60,7 +60,7 @@ export class ClientSubscription extends Unproxied implements Subscription {
   #isClosed = false
 
   constructor(
-    transport: Transport,
+    transport: HttpTransport,
     match: RawJson,
     { signal, decrypt, ...start }: SubscribeOptions & DecryptOption,
   ) {

@@ -8,7 +8,7 @@ import {
   errorOf,
   foreignResponse,
   isOwnProblem,
-  type Problem,
+  type ProblemDetails,
   problemOf,
   timedOut,
   withStoreErrorCode,
@@ -25,7 +25,7 @@ const HEARTBEAT_MS = 15_000
 const SESSION = 'tetralog-session'
 const CONFLICT = /^ERR_(?:WRONG_EXPECTED_VERSION|CONDITION_FAILED)$/
 
-export interface Request {
+export interface TransportRequest {
   readonly method?: 'GET' | 'PUT'
   readonly path: string
   /** Returns the body for the next attempt, so that a read can resume where its connection broke. */
@@ -58,12 +58,12 @@ export interface Request {
 
 /** The failure of one attempt. */
 interface Failure {
-  readonly problem: Problem
+  readonly problem: ProblemDetails
   readonly isTransient: boolean
   readonly cause?: unknown
 }
 
-export class Transport {
+export class HttpTransport {
   /**
    * Subscriptions from `'now'` that are still asking for the head. Appends wait for them, so that they get the new
    * events.
@@ -90,7 +90,7 @@ export class Transport {
   }
 
   /** Sends a request whose response is one JSON value, and returns its text. */
-  async call(request: Omit<Request, 'isLast'>): Promise<string> {
+  async call(request: Omit<TransportRequest, 'isLast'>): Promise<string> {
     const lines: string[] = []
     for await (const part of this.lines({ ...request, isLast: () => true })) lines.push(...part)
     const text = lines[0] as string
@@ -100,7 +100,7 @@ export class Transport {
   }
 
   /** Sends a request, and yields the lines of its response as they arrive, retrying as often as necessary. */
-  async *lines(request: Request): AsyncGenerator<string[], void> {
+  async *lines(request: TransportRequest): AsyncGenerator<string[], void> {
     const { signal, isWrite, waitMs = 0 } = request
     const token = request.token ?? new CallToken(this.tokens, isWrite ? 'write' : 'read')
     let failures = 0
@@ -174,7 +174,7 @@ export class Transport {
    */
   async *#attempt(
     url: string,
-    request: Request,
+    request: TransportRequest,
     token: CallToken,
     onSending: () => void,
   ): AsyncGenerator<string[], Failure | undefined> {

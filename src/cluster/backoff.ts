@@ -9,7 +9,7 @@ const PUTS_PER_PAUSE = 6
 const LONG_PAUSE_FACTOR = 4
 const MAX_PAUSE_MS = 200
 
-export class Backoff {
+export class ProposalBackoff {
   #turnMs: number = TURN_MS[0]
   #since = now()
   #count = 0

@@ -22,7 +22,7 @@ import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
 import { ClusterChanges } from './changes.js'
 import { problemOf } from './errors.js'
-import { LEASES, Leases } from './leases.js'
+import { LEASES, LeaseManager } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
 import { noteBackup, prune } from './pruning.js'
@@ -58,7 +58,7 @@ export class Cluster {
   readonly node: Node
   readonly replica: Replica
   readonly members: Members
-  readonly leases: Leases
+  readonly leases: LeaseManager
   readonly requests: NodeRequests
   readonly tickets: Tickets
   readonly #context: DeletionContext & DeclaringContext
@@ -103,7 +103,7 @@ export class Cluster {
       applied: (changes, values) => this.#unlessClosed(() => this.#onApplied(changes, values)),
       part: () => members.resetSilence(),
     })
-    this.leases = new Leases({
+    this.leases = new LeaseManager({
       state,
       members,
       catchUp: () => this.node.catchUp(),

@@ -6,7 +6,11 @@ import { isTemporary } from '../base/loop/task.js'
 import { within } from '../base/loop/time.js'
 import { now, timeoutSignal } from '../base/platform.js'
 import type { ConsumerContext } from '../features/consumers/context.js'
-import type { AskHere, Change, ConsumerLeases } from '../features/consumers/ownership/owners.js'
+import type {
+  AskHere,
+  ConsumerLeases,
+  RecordsUpdate,
+} from '../features/consumers/ownership/owners.js'
 import type {
   ConsumerRequest,
   OwnerCall,
@@ -16,7 +20,7 @@ import type { PullRequest } from '../features/consumers/pull/calls.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { FencingToken } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
-import { CONSUMER_LEASES, type Lease } from './leases.js'
+import { CONSUMER_LEASES, type NodeLease } from './leases.js'
 import { PullForwarder } from './pull-forwarder.js'
 
 /** How long a change to a stopped consumer waits for the lease before it asks the holder whether the consumer is running. */
@@ -86,7 +90,12 @@ export class NodeConsumerLeases implements ConsumerLeases {
    * Competes for the lease until the call is aborted. Calls `begin` each time the lease is acquired, and keeps the
    * owner on standby in between.
    */
-  async run(name: string, holding: string, call: OwnerCall, begin: Change<void>): Promise<void> {
+  async run(
+    name: string,
+    holding: string,
+    call: OwnerCall,
+    begin: RecordsUpdate<void>,
+  ): Promise<void> {
     const { signal } = call
     let isStandby = false
     const standBy = async (): Promise<void> => {
@@ -122,7 +131,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
   }
 
   /** Tries to acquire the lease. Returns undefined if another node holds it, or if this node cannot write. */
-  async #take(name: string): Promise<Lease | undefined> {
+  async #take(name: string): Promise<NodeLease | undefined> {
     const { node, leases } = this.#cluster
     try {
       return node.failure === undefined ? await leases.take(CONSUMER_LEASES + name) : undefined
@@ -132,7 +141,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  async during<T>(name: string, change: Change<T>, preempts: boolean): Promise<T> {
+  async during<T>(name: string, change: RecordsUpdate<T>, preempts: boolean): Promise<T> {
     const { leases } = this.#cluster
     if (preempts)
       return leases.during(CONSUMER_LEASES + name, (token) => change([token]), { preempt: true })
@@ -152,7 +161,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
    * Acquires the lease, or throws if the consumer runs on another node. A held lease does not prove that it runs: the
    * holder may be changing the consumer too, or still be releasing the lease, since `close()` does not wait for that.
    */
-  async #takeUnlessRunning(name: string): Promise<Lease> {
+  async #takeUnlessRunning(name: string): Promise<NodeLease> {
     const { leases } = this.#cluster
     const request = { to: 'progress', given: undefined } as const
     for (const since = now(); ; await leases.waitForChange(CONSUMER_LEASES + name, undefined)) {

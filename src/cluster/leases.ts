@@ -25,7 +25,7 @@ interface LeaseRecord {
 }
 
 /** A lease that this node holds. */
-export interface Lease {
+export interface NodeLease {
   readonly fencingToken: FencingToken
   /** Aborted when the lease is preempted, or another node takes it over. */
   readonly lost: AbortSignal
@@ -49,7 +49,7 @@ export interface LeasesOptions {
   catchUp(): Promise<void>
 }
 
-export class Leases {
+export class LeaseManager {
   readonly #options: LeasesOptions
   readonly #held = new Map<string, HeldLease>()
   readonly #locks = new Locks()
@@ -106,7 +106,7 @@ export class Leases {
    * Acquires a lease, or shares it if this node holds it. Returns undefined if another node does. With `preempt`, the
    * lease is always a new one, and the holder of the old one loses it.
    */
-  take(name: string, { preempt = false } = {}): Promise<Lease | undefined> {
+  take(name: string, { preempt = false } = {}): Promise<NodeLease | undefined> {
     return this.#locks.run(name, async () => {
       if (preempt) this.#lose(name)
       const held = this.#held.get(name) ?? (await this.#acquire(name, preempt))

@@ -3,7 +3,7 @@
 
 import { dateNow, hostname, now } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
-import { warn } from '../base/warnings.js'
+import { isFirstWarningOf, warn } from '../base/warnings.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import type { NodeInfo } from '../types/index.js'
@@ -47,7 +47,6 @@ export class Members {
   readonly #state: StateLog
   readonly #url: string | undefined
   readonly #members = new Map<string, Member>()
-  #hasWarned = false
 
   constructor(state: StateLog, id: string, url: string | undefined) {
     this.#state = state
@@ -66,8 +65,7 @@ export class Members {
    */
   async changed(name: string, isFresh: boolean): Promise<void> {
     this.#note(name, await this.#state.get('node', name), isFresh)
-    if (this.#hasWarned || !this.isClockOff) return
-    this.#hasWarned = true
+    if (!this.isClockOff || !isFirstWarningOf(this, 'clock')) return
     warn(
       'TETRALOG_CLOCK_OFF',
       `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: correct it. Until then, this node applies no retention rules.`,

@@ -17,7 +17,7 @@ import { publishNodeChange } from '../base/telemetry.js'
 import { warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
-import { Backoff } from './backoff.js'
+import { ProposalBackoff } from './backoff.js'
 import type { NodeContext } from './bootstrap.js'
 import { isUnavailable, problemOf, tooSlow, unavailable } from './errors.js'
 import { Forwarding } from './forwarding.js'
@@ -62,7 +62,7 @@ export class Node {
   readonly #replica: Replica
   readonly #proposer: Proposer
   readonly #forwarding: Forwarding | undefined
-  readonly #backoff = new Backoff()
+  readonly #backoff = new ProposalBackoff()
   readonly #waiters = new Waiters<Want>()
   /** It is patient, because every append wakes it. It uses `#fail()` to warn, since that tells the reasons apart. */
   readonly #task = new Task({

@@ -4,7 +4,7 @@
 import type { TetralogError } from '../base/errors.js'
 import { withEither } from '../base/loop/abort.js'
 import { now, timeoutSignal } from '../base/platform.js'
-import { warn } from '../base/warnings.js'
+import { isFirstWarningOf, warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { RpcClient } from '../rpc/client.js'
@@ -20,7 +20,6 @@ export class Peers {
   readonly #consequence: (url: string) => string
   readonly #clients = new Map<string, Promise<RpcClient>>()
   readonly #avoided = new Map<string, number>()
-  readonly #warned = new Set<string>()
   readonly #closing = new AbortController()
 
   /** `consequence` returns the sentence with which a warning explains the effect of the missing connection. */
@@ -73,8 +72,7 @@ export class Peers {
       code === 'ERR_FORMAT' ||
       code === 'ERR_INVALID_ARGUMENT' ||
       isAboutCertificate(message)
-    if (!isMistake || this.#warned.has(url)) return
-    this.#warned.add(url)
+    if (!isMistake || !isFirstWarningOf(this, 'link', url)) return
     warn('TETRALOG_NODE_LINK', `${this.#consequence(url)} ${message}`)
   }
 

@@ -6,7 +6,7 @@ import { now } from '../base/platform.js'
  */
 const MAX_SETBACKS = 3
 
-export class Progress {
+export class JournalProgress {
   /** When the node last got closer to the end of the journal. */
   readAt = Number.NEGATIVE_INFINITY
   #uploadAt = Number.NEGATIVE_INFINITY

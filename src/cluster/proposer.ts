@@ -9,7 +9,7 @@ import { BatchSize } from './batch-size.js'
 import type { NodeContext } from './bootstrap.js'
 import { shorterThanLog, unavailable } from './errors.js'
 import { bodyAt, encodeItem, ITEM_MAX_BYTES } from './items.js'
-import type { Progress } from './progress.js'
+import type { JournalProgress } from './progress.js'
 import type { Replica } from './replica.js'
 
 const ALL = 0xffff_ffff
@@ -39,7 +39,7 @@ export class Proposer {
   readonly #journal: Journal
   readonly #native: NativeNode
   readonly #replica: Replica
-  readonly #progress: Progress
+  readonly #progress: JournalProgress
   readonly #itemSize: BatchSize
   #inFlight: InFlightChange | undefined
   /** The hash of the last entry whose put returned true. That also proves that all earlier entries are durable. */
@@ -50,7 +50,7 @@ export class Proposer {
    */
   #awaitsConfirmation = false
 
-  constructor(context: NodeContext, replica: Replica, progress: Progress) {
+  constructor(context: NodeContext, replica: Replica, progress: JournalProgress) {
     this.#progress = progress
     this.#itemSize = new BatchSize(FIRST_ITEM_BYTES, context.journal.maxItemBytes ?? ITEM_MAX_BYTES)
     this.#context = context

@@ -10,7 +10,7 @@ import { type NodeContext, restoredAppliedIndex } from './bootstrap.js'
 import { type AppliedIndex, type Chain, type Change, chainAt, follow } from './chain.js'
 import { changed, isUnavailable, pruned, shortened, unavailable } from './errors.js'
 import { hashOf, isStray } from './items.js'
-import { Progress } from './progress.js'
+import { JournalProgress } from './progress.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
 /**
@@ -55,7 +55,7 @@ export class Replica {
   writer: { readonly id: string; readonly at: number } | undefined
   /** The total size of the changes applied since the store was opened. */
   bytes = 0
-  readonly progress = new Progress()
+  readonly progress = new JournalProgress()
   #chain: Chain
   #compared = { n: 0, at: 0 }
   readonly #context: NodeContext

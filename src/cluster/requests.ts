@@ -8,7 +8,7 @@ import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import type { FencingToken } from '../log/writer.js'
 import { randomId } from './items.js'
-import type { Leases } from './leases.js'
+import type { LeaseManager } from './leases.js'
 
 export const REQUESTS = 'question/'
 /** How often a node that waits for a reply checks whether the other node still holds the lease. */
@@ -32,12 +32,12 @@ export class NodeRequests {
   /** Handles a request about a lease that this node holds. */
   onRequest: ((name: string, question: unknown) => Promise<Reply>) | undefined
   readonly #state: StateLog
-  readonly #leases: Leases
+  readonly #leases: LeaseManager
   readonly #prefix: string
   /** This node's pending requests, each with the function that wakes its caller. */
   readonly #pending = new Map<string, () => void>()
 
-  constructor(state: StateLog, leases: Leases, node: string) {
+  constructor(state: StateLog, leases: LeaseManager, node: string) {
     this.#state = state
     this.#leases = leases
     this.#prefix = `${REQUESTS}${node}/`

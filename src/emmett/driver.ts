@@ -15,7 +15,7 @@ type Result =
  * The result of a delivery. `isLast` means that the processor asked to stop after the event. If the event is not
  * handled, it must not be retried with this processor.
  */
-export type Outcome =
+export type DeliveryResult =
   | { readonly isHandled: true; readonly isLast: boolean }
   | { readonly isHandled: false; readonly error?: unknown }
 
@@ -50,7 +50,7 @@ export function nextAfter(started: unknown): number | undefined {
   return checkpoint === undefined || checkpoint === null ? undefined : Number(checkpoint)
 }
 
-export class Driver {
+export class ProcessorDriver {
   readonly #processor: Processor
   #starting: Promise<unknown> | undefined
   #hasAppliedEvents = false
@@ -76,7 +76,7 @@ export class Driver {
   }
 
   /** Passes one event to the processor. Rejects if the event failed and can be retried. */
-  async deliver(message: AnyStored, position: number): Promise<Outcome> {
+  async deliver(message: AnyStored, position: number): Promise<DeliveryResult> {
     const processor = this.#processor
     await this.start()
     const earlier = failures.get(processor)
@@ -104,7 +104,7 @@ export class Driver {
   }
 
   /** Restarts a processor that stopped on an error. Rethrows that error if the event can be retried. */
-  async #restartAfter(failure: Failure): Promise<Outcome> {
+  async #restartAfter(failure: Failure): Promise<DeliveryResult> {
     // Only a processor without a checkpoint does any work when it starts, so an error here implies that it has none.
     const next = nextAfter(await this.#activate().catch(() => undefined))
     if (next !== undefined && next > failure.position) {
@@ -141,7 +141,7 @@ export class Driver {
   }
 }
 
-const uncommitted = ({ error }: Failure): Outcome => ({
+const uncommitted = ({ error }: Failure): DeliveryResult => ({
   isHandled: false,
   error: `${error}. It is not retried, because the processor recorded a checkpoint that may not have been committed: pass a new processor to process()`,
 })

@@ -7,7 +7,7 @@ import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { optionalFunction, readFields } from '../base/validate/options.js'
 import { runProcessor } from './processors.js'
-import { Streams } from './streams.js'
+import { EmmettStreams } from './streams.js'
 import type { EmmettStore, EmmettStoreOptions } from './types.js'
 
 export type * from './types.js'
@@ -47,7 +47,7 @@ export function emmettStore(
   if (typeof store?.append !== 'function')
     throw invalidArgument('store', `must be an open Store, not ${describe(store)}`)
   checkOptions(options)
-  const streams = new Streams(store, options)
+  const streams = new EmmettStreams(store, options)
   return {
     appendToStream: (stream, events, given) => streams.append(stream, events, given),
     async readStream(stream, given) {

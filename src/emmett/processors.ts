@@ -6,7 +6,7 @@ import { invalidArgument } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
 import { warn } from '../base/warnings.js'
 import type { Consumer, ConsumerOptions, Delivery, RecordedEvent } from '../types/index.js'
-import { Driver, nextAfter } from './driver.js'
+import { nextAfter, ProcessorDriver } from './driver.js'
 import { type Positions, toStored } from './events.js'
 import { decrypts, warnOfFailure } from './failures.js'
 import type { Processor } from './types.js'
@@ -40,7 +40,7 @@ export async function runProcessor(
       `must be a reactor or a projector, not ${describe(processor)}`,
     )
   const { id } = processor
-  const driver = new Driver(processor)
+  const driver = new ProcessorDriver(processor)
   // Only the processors of Emmett 0.43 have this method, and they compare checkpoints as text.
   const positions = 'whenProcessed' in processor ? 'string' : given
   const report = (error: unknown, isPrivate = decrypts(store)): void =>

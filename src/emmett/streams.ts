@@ -45,7 +45,7 @@ function countOf(value: unknown, option: string): number {
 const expectedVersionOf = (given: Expectation | undefined): ExpectedVersion =>
   WORDS.get(given) ?? countOf(given, 'expectedStreamVersion') - 1
 
-export class Streams {
+export class EmmettStreams {
   readonly #store: Store
   readonly #options: EmmettStoreOptions<bigint | string>
   readonly #positions: Positions

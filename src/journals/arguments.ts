@@ -36,7 +36,7 @@ export function clientOptions(
   throw invalidArgument(`settings.options.${key}`, `cannot be set here: put it into ${address}`)
 }
 
-export interface Address {
+export interface JournalAddress {
   readonly scheme: string
   /** The user and password as written in the URL, or an empty string. */
   readonly credentials: string
@@ -47,7 +47,7 @@ export interface Address {
 }
 
 /** Parses a URL that may have several comma-separated hosts. Returns undefined if it is malformed. */
-export function addressOf(text: string): Address | undefined {
+export function addressOf(text: string): JournalAddress | undefined {
   const parts = /^([a-z]+):\/\/(?:([^/?#]*)@)?([^/?#]*)([^#]*)$/.exec(text.trim())
   if (parts === null) return undefined
   const [, scheme = '', credentials = '', list = '', rest = ''] = parts

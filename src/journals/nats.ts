@@ -15,9 +15,9 @@ import type { Journal, JournalItem } from '../types/cluster.js'
 import { addressOf, clientOptions, ESCAPING, journalName, plainObject } from './arguments.js'
 import {
   type ConnectContext,
-  type Connection,
   hashOf,
   ITEM_MAX_BYTES,
+  type JournalConnection,
   JournalGoneError,
   journalOver,
   READ_MAX_BYTES,
@@ -236,7 +236,7 @@ async function connectionOf(
   client: NatsConnection,
   name: string,
   { session, wake, warn }: ConnectContext,
-): Promise<Connection> {
+): Promise<JournalConnection> {
   const { stream, subject, hint } = namesOf(name)
   // Count bytes on the socket. The client counts only complete messages, so it shows no progress during a large one.
   const socket = (client as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport

@@ -2,7 +2,7 @@
 // do not leak to other clients of the same server connection.
 import type pg from 'pg'
 
-export type Row = readonly (string | null)[]
+export type TextRow = readonly (string | null)[]
 export type Value = string | Buffer
 
 export interface Statement {
@@ -14,7 +14,7 @@ export interface Statement {
 
 export interface Result {
   /** The rows of the statement, as text. */
-  readonly rows: Row[]
+  readonly rows: TextRow[]
   /** Whether the statement was committed, but the `after` statement failed. */
   readonly hasAfterFailed: boolean
 }
@@ -53,7 +53,7 @@ class Batch implements pg.Submittable {
   /** `pg` wraps this callback to implement its option `query_timeout`. */
   callback: (error?: Error) => void = () => {}
   /** The rows of each completed statement, followed by those of the running one. */
-  readonly rows: Row[][] = [[]]
+  readonly rows: TextRow[][] = [[]]
   readonly #statements: readonly Statement[]
   readonly #prepared: Set<string> | undefined
 
@@ -76,7 +76,7 @@ class Batch implements pg.Submittable {
     connection.stream.uncork()
   }
 
-  handleDataRow({ fields }: { readonly fields: Row }): void {
+  handleDataRow({ fields }: { readonly fields: TextRow }): void {
     this.rows.at(-1)?.push(fields)
   }
 

@@ -1,7 +1,7 @@
 // Creates the journal's table, and hides it from the roles through which services like PostgREST publish tables over
 // HTTP.
 import { reasonOf } from './journal.js'
-import type { PostgresSession, Row } from './postgres-session.js'
+import type { PostgresSession, TextRow } from './postgres-session.js'
 
 /** EXTERNAL storage turns off the server's compression, because entries are already compressed. */
 const CREATE = [
@@ -27,7 +27,7 @@ const EXPOSED = `
 
 const MAY_REVOKE = `SELECT 1 FROM pg_class WHERE oid = to_regclass('tetralog_journal') AND pg_has_role(relowner, 'USAGE')`
 
-type Run = (text: string) => Promise<Row[]>
+type Run = (text: string) => Promise<TextRow[]>
 
 async function create(run: Run): Promise<void> {
   if ((await run(EXISTS)).length > 0) return

@@ -7,7 +7,7 @@ import { clearInterval, clearTimeout, now, setInterval, setTimeout } from '../ba
 const SLOW_MS = 60_000
 
 /** Controls one physical connection, from the attempt to connect until it is closed. */
-export interface Session {
+export interface ConnectionControl {
   /** Aborted when the connection must be closed. */
   readonly signal: AbortSignal
   /** Closes the connection, and rejects its calls with `reason`. */
@@ -17,7 +17,7 @@ export interface Session {
 }
 
 export interface ReconnectingOptions<C> {
-  open(session: Session): Promise<C>
+  open(session: ConnectionControl): Promise<C>
   /** How long callers wait without progress. */
   timeoutMs(): number
   /** How long connecting may take. */
@@ -39,14 +39,14 @@ const noAnswer = (ms: number) => new Error(`no answer within ${Math.round(ms / 1
 export class ReconnectingConnection<C> {
   readonly #options: ReconnectingOptions<C>
   readonly #calls = new Set<Call<C>>()
-  #open: { readonly session: Session; readonly connection: C } | undefined
+  #open: { readonly session: ConnectionControl; readonly connection: C } | undefined
   /** The running attempts to connect, oldest first. */
-  #attempts: Session[] = []
+  #attempts: ConnectionControl[] = []
   /**
    * Replaced connections, and when each went silent. They stay open for a while, because a late reply shows that the
    * server is slow and not dead.
    */
-  readonly #retired = new Map<Session, number>()
+  readonly #retired = new Map<ConnectionControl, number>()
   #slow = { limitMs: 0, until: 0 }
   #timer: NodeJS.Timeout | undefined
   #silentMs = 0
@@ -69,7 +69,7 @@ export class ReconnectingConnection<C> {
   run<T>(work: (connection: C) => Promise<T>, onProgress?: () => void): Promise<T> {
     return new Promise((resolve, reject) => {
       const start = (connection: C) => {
-        const session = this.#open?.session as Session
+        const session = this.#open?.session as ConnectionControl
         work(connection).then(
           (result) => {
             this.#answered(session)
@@ -137,7 +137,7 @@ export class ReconnectingConnection<C> {
     return now() < this.#slow.until ? Math.max(usualMs, this.#slow.limitMs) : usualMs
   }
 
-  #detach(reason: unknown): Session[] {
+  #detach(reason: unknown): ConnectionControl[] {
     const sessions = this.#open ? [this.#open.session] : this.#attempts
     this.#open = undefined
     this.#attempts = []
@@ -172,7 +172,7 @@ export class ReconnectingConnection<C> {
   }
 
   /** Measures the connection's silence for as long as calls are running. */
-  #watch(session: Session): void {
+  #watch(session: ConnectionControl): void {
     const tickMs = tickOf(this.#options.timeoutMs())
     const [liveness, first] = [new Liveness(), session.traffic()]
     let before = first.received
@@ -193,7 +193,7 @@ export class ReconnectingConnection<C> {
   }
 
   /** Records a reply. If it was late, the silence limit is raised for a while. */
-  #answered(session: Session): void {
+  #answered(session: ConnectionControl): void {
     const since = this.#retired.get(session)
     const timeoutMs = this.#options.timeoutMs()
     const silentMs = since === undefined ? this.#silentMs : now() - since

@@ -9,7 +9,7 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { Locks } from '../base/loop/locks.js'
 import type { AppendQueue } from './append/append-queue.js'
 import type { Barrier } from './append/held-appends.js'
-import { isVaultError } from './codec/envelope.js'
+import { isVaultError } from './personal/codec/envelope.js'
 import { newestPosition, type Session } from './read/session.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 

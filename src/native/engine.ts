@@ -1,6 +1,6 @@
 // The read interface of a store's engine, which is either the addon in this process or a server over RPC. Changes go
 // through the store's writer instead (src/log/writer.ts).
-import type { NativeRead, NativeStore } from './binding.js'
+import type { EngineRead, NativeStore } from './binding.js'
 
 /** The methods that return a promise. */
 export type EngineCall =
@@ -46,7 +46,7 @@ type FastPath =
 export interface Engine
   extends Pick<NativeStore, EngineCall | CachedMember | 'verify' | 'close'>,
     Partial<Pick<NativeStore, FastPath>> {
-  read(spec: Uint8Array): NativeRead
+  read(spec: Uint8Array): EngineRead
   hasExpiredBy(rule: string): boolean | Promise<boolean>
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Returns the newest position as of this call, whereas `newest()` may be out of date. */
@@ -58,6 +58,6 @@ export interface Engine
     signHead(): Promise<string>
     proveEvent(position: number, size: number | undefined): Promise<string>
   }
-  /** See `Session.guardLog()`. Only a server's log can be replaced under an open store. */
-  guardLog?(): () => void
+  /** See `Session.pinLog()`. Only a server's log can be replaced under an open store. */
+  pinLog?(): () => void
 }

@@ -8,7 +8,7 @@ import { dateNow, weakRef } from '../base/platform.js'
 import { channels, traced } from '../base/telemetry.js'
 import { startCompressing } from '../features/compression/compressor.js'
 import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
-import { PullConsumers } from '../features/consumers/pull/pull-consumers.js'
+import { PullConsumerRegistry } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { DeclarationRecord } from '../features/encryption/declaration-record.js'
 import { ProjectionRegistry } from '../features/folds/projection-registry.js'
@@ -185,7 +185,7 @@ export async function openOwn(
     retention,
     projections,
     owners: new ConsumerOwners(state),
-    pullConsumers: new PullConsumers(() => context),
+    pullConsumers: new PullConsumerRegistry(() => context),
     declaration: new DeclarationRecord(() => context),
     submissions: new Submissions(() => native.key()),
     sharedLocks: new SharedLocks(fresh.contention),

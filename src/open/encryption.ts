@@ -19,13 +19,13 @@ import { readBucketRecord } from '../log/bucket-record.js'
 import { closeStore } from '../log/close.js'
 import { memberPath } from '../log/codec/json.js'
 import type { StoreContext } from '../log/context.js'
-import type { DeclarationHistory } from '../log/read/declaration-history.js'
+import type { DeclarationHistory } from '../log/personal/read/declaration-history.js'
 import {
   checkDeclarations,
   type Declarations,
   fieldLists,
   withFormerNames,
-} from '../log/read/declarations.js'
+} from '../log/personal/read/declarations.js'
 import { readHead } from '../log/read/single-events.js'
 import type { BucketSettings } from './bucket/options.js'
 import { serveVaultUploads } from './bucket/vault-uploads.js'

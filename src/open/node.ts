@@ -64,10 +64,10 @@ export async function openNodeEngine(
   onOutcomes: OnOutcomes,
 ): Promise<NativeStore> {
   const isNew = options.create && hasNoStore(path)
-  const guarded = new TimeoutJournal(journal, timeoutMs)
-  const keyed = { journal: guarded, keys: itemKeysOf(options.integrity) }
+  const withTimeout = new TimeoutJournal(journal, timeoutMs)
+  const keyed = { journal: withTimeout, keys: itemKeysOf(options.integrity) }
   // Closing ends a pending call, which would otherwise delay the abort for seconds if the journal is unresponsive.
-  const abort = (): void => void guarded.close()
+  const abort = (): void => void withTimeout.close()
   if (isNew) signal?.addEventListener('abort', abort)
   try {
     const origin = isNew
@@ -81,7 +81,7 @@ export async function openNodeEngine(
       canRefill(engine, keyed),
     ).catch(async (error: unknown) => {
       await engine.close()
-      await guarded.close()
+      await withTimeout.close()
       throw error
     })
     if (!refills) return engine
@@ -89,7 +89,7 @@ export async function openNodeEngine(
     await prepareRefill(path, options.integrity, opening)
     return await open()
   } catch (error) {
-    if (isNew) await guarded.close()
+    if (isNew) await withTimeout.close()
     throw error
   } finally {
     signal?.removeEventListener('abort', abort)

@@ -9,9 +9,9 @@ import { warn } from '../base/warnings.js'
 import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
 import type { StoreContext } from '../log/context.js'
-import type { Declarations } from '../log/read/declarations.js'
+import type { Declarations } from '../log/personal/read/declarations.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
-import { Connection } from '../rpc/connection.js'
+import { RpcConnection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
 import { WRITER_CALLS } from './handlers.js'
 import type { ListenSettings } from './serve-options.js'
@@ -158,7 +158,7 @@ function startServer(
   } as const
   const connection =
     shared === undefined
-      ? new Connection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms)
+      ? new RpcConnection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms)
       : undefined
   let reason: Error | undefined
   worker.on('error', (error) => {

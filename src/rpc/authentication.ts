@@ -82,7 +82,7 @@ export class Records {
     this.#receiving = keyOf(side !== 'writer')
   }
 
-  seal(messages: readonly Buffer[]): Buffer {
+  encode(messages: readonly Buffer[]): Buffer {
     const record = Buffer.concat([Buffer.allocUnsafe(RECORD_HEADER_BYTES), ...messages])
     record.writeUInt32LE(record.length)
     record.writeBigUInt64LE(this.#sent++, COUNTER_AT)
@@ -91,7 +91,7 @@ export class Records {
   }
 
   /** Verifies a record and returns its messages. Throws if it is forged or out of order. */
-  open(record: Buffer): Buffer {
+  decode(record: Buffer): Buffer {
     writeMac(this.#receiving, record.subarray(COUNTER_AT), this.#expected)
     const isNext =
       timingSafeEqual(this.#expected, record.subarray(MAC_AT, COUNTER_AT)) &&

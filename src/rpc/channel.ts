@@ -106,7 +106,7 @@ export class Channel {
     try {
       this.#splitter.add(bytes, (one) => {
         if (this.#keyed === undefined) this.#deliver(one)
-        else this.#keyed.inner.add(this.#keyed.records.open(one), this.#deliver)
+        else this.#keyed.inner.add(this.#keyed.records.decode(one), this.#deliver)
       })
     } catch {
       // Framing is lost, so the channel cannot continue.
@@ -146,7 +146,7 @@ export class Channel {
   #write(messages: readonly Buffer[]): void {
     const [first] = messages
     if (first === undefined || !this.#isOpen) return
-    const record = this.#keyed?.records.seal(messages)
+    const record = this.#keyed?.records.encode(messages)
     const bytes = record ?? (messages.length > 1 ? Buffer.concat(messages) : first)
     const length = bytes.length - (record === undefined ? 0 : RECORD_HEADER_BYTES)
     this.#transport.write(bytes, () => {

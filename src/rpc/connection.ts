@@ -107,7 +107,7 @@ interface Callback {
   reject(error: unknown): void
 }
 
-export class Connection implements Receiver {
+export class RpcConnection implements Receiver {
   /** Resolves when the connection is closed and all its calls have ended. */
   readonly done: Promise<void>
   readonly #channel: Channel
@@ -148,10 +148,10 @@ export class Connection implements Receiver {
       this.#onDone = resolve
     })
     channel.receiver = this
-    Connection.#endUnlessEstablished(weakRef(this))
+    RpcConnection.#endUnlessEstablished(weakRef(this))
   }
 
-  static #endUnlessEstablished(own: Weak<Connection>): void {
+  static #endUnlessEstablished(own: Weak<RpcConnection>): void {
     setTimeout(() => {
       const connection = own.deref()
       if (connection !== undefined && !connection.isEstablished) connection.#channel.destroy()
@@ -551,11 +551,11 @@ export class Connection implements Receiver {
 
 /** The connections of a listener. */
 export class Connections {
-  readonly #all = new Set<Connection>()
+  readonly #all = new Set<RpcConnection>()
   /** The newest connection of each client. */
-  readonly #byClient = new Map<string, Connection>()
+  readonly #byClient = new Map<string, RpcConnection>()
 
-  add(channel: Channel, options: ConnectionOptions): Connection {
+  add(channel: Channel, options: ConnectionOptions): RpcConnection {
     let own: string | undefined
     // Calls may still arrive on a connection that its client has abandoned. They must not run after those of the new
     // one.
@@ -566,7 +566,7 @@ export class Connections {
       this.#byClient.set(client, connection)
       if (before !== undefined) await within(CLOSING_MS, before.destroy(), undefined)
     }
-    const connection = new Connection(channel, { ...options, replace })
+    const connection = new RpcConnection(channel, { ...options, replace })
     this.#all.add(connection)
     void connection.done.then(() => {
       this.#all.delete(connection)

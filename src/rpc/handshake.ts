@@ -25,7 +25,7 @@ export interface HandshakeRequest {
 }
 
 /** The newest state that a client saw on its previous connection. A version 1 client sends only `newest` and `hash`. */
-export interface SeenState extends Pick<Status, 'newest' | 'hash' | 'epochHash'> {
+export interface SeenState extends Pick<LogStatus, 'newest' | 'hash' | 'epochHash'> {
   /** The deletion epoch. */
   readonly forgettings?: number
   readonly expiries?: number
@@ -34,7 +34,7 @@ export interface SeenState extends Pick<Status, 'newest' | 'hash' | 'epochHash'>
   readonly hasValues?: boolean
 }
 
-export function seenOf(status: Status, { node }: Peer, hasValues: boolean): SeenState {
+export function seenOf(status: LogStatus, { node }: Peer, hasValues: boolean): SeenState {
   const { newest, hash, forgettings, epochHash, expiries } = status
   return { newest, hash, forgettings, epochHash, expiries, node, hasValues }
 }
@@ -43,7 +43,7 @@ export function seenOf(status: Status, { node }: Peer, hasValues: boolean): Seen
  * The state of a server's log that a client needs without making a call. It is sent ahead of any response that reflects
  * it.
  */
-export interface Status {
+export interface LogStatus {
   readonly newest: number
   /** The first bytes of the newest event's chain hash, if they are known. */
   readonly hash?: string | undefined
@@ -75,7 +75,7 @@ export interface HandshakeResponse {
   readonly isLimited?: boolean | undefined
   /** A digest of the token's limits. Older servers omit it. */
   readonly limits?: string | undefined
-  readonly status: Status & { readonly info: string }
+  readonly status: LogStatus & { readonly info: string }
   /** For local connections, the proof from `LINK`. */
   readonly proof?: string | undefined
   /** The key with which threads of the writer's own process attach to its engine. */

@@ -4,10 +4,14 @@ import type { Channel } from './channel.js'
 import { encode, KIND } from './messages.js'
 
 /** What is waiting on a connection, which determines how often it is pinged. */
-export type Load = 'calls' | 'followers' | 'nothing'
+export type ConnectionUse = 'calls' | 'followers' | 'nothing'
 
 /** The time between pings. While calls are waiting, every tick sends one, to detect a dead connection quickly. */
-const PING_MS: Readonly<Record<Load, number>> = { calls: 0, followers: 2000, nothing: 10_000 }
+const PING_MS: Readonly<Record<ConnectionUse, number>> = {
+  calls: 0,
+  followers: 2000,
+  nothing: 10_000,
+}
 
 export class Heartbeat {
   /** How long no bytes have arrived since a ping was sent. */
@@ -22,7 +26,7 @@ export class Heartbeat {
   }
 
   /** Returns whether bytes have arrived since the last tick. The server acknowledges uploads, so those count too. */
-  tick(tickMs: number, load: Load): boolean {
+  tick(tickMs: number, load: ConnectionUse): boolean {
     const received = this.#channel.receivedBytes
     const hasProgressed = this.#liveness.tick({ received, sent: 0 }, tickMs)
     if (hasProgressed) this.#awaitsReply = false

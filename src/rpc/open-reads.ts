@@ -4,7 +4,7 @@ import { isLast } from '../log/read/batch.js'
 import type { ReadTurns } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
 import { asSelfContained, orderOf } from '../log/read/spec.js'
-import type { AddonRead, NativeBatch, NativeVerify } from '../native/binding.js'
+import type { NativeBatch, NativeRead, NativeVerify } from '../native/binding.js'
 import { EngineBytes } from './messages.js'
 import { ReadAhead } from './read-ahead.js'
 
@@ -20,9 +20,9 @@ export class OpenReads {
   readonly whenRoom: <T>(work: () => T | Promise<T>) => T | Promise<T>
   readonly turns: ReadTurns
   /** The open reads, least recently used first. */
-  readonly #open = new Map<number, AddonRead | NativeVerify>()
+  readonly #open = new Map<number, NativeRead | NativeVerify>()
   /** Reads that the client can resume after any batch. Only these are read ahead. */
-  readonly #resumable = new WeakSet<AddonRead>()
+  readonly #resumable = new WeakSet<NativeRead>()
   readonly #ahead: ReadAhead
 
   constructor(session: Session, turns: ReadTurns, whenRoom: OpenReads['whenRoom']) {
@@ -60,12 +60,12 @@ export class OpenReads {
     return Math.max(length, 0)
   }
 
-  #keepNew(id: number, read: AddonRead, spec: Uint8Array): void {
+  #keepNew(id: number, read: NativeRead, spec: Uint8Array): void {
     this.keep(id, read)
     if (orderOf(spec) !== undefined) this.#resumable.add(read)
   }
 
-  async next(read: AddonRead, id: number): Promise<SentBatch> {
+  async next(read: NativeRead, id: number): Promise<SentBatch> {
     let batch: NativeBatch | null = null
     try {
       batch = await (this.#ahead.take(id) ?? this.turns.run((isCold) => read.nextNative(isCold)))
@@ -78,7 +78,7 @@ export class OpenReads {
     }
   }
 
-  keep<T extends AddonRead | NativeVerify>(id: number, read: T): T {
+  keep<T extends NativeRead | NativeVerify>(id: number, read: T): T {
     if (this.#open.get(id) === read) this.#open.delete(id)
     else this.end(id)
     this.#open.set(id, read)
@@ -90,7 +90,7 @@ export class OpenReads {
    * Returns an open read. Returns undefined if it has ended, or if its prefetched batch may contain events hidden
    * since.
    */
-  get(id: number): AddonRead | NativeVerify | undefined {
+  get(id: number): NativeRead | NativeVerify | undefined {
     if (this.#ahead.isOutdated(id)) this.end(id)
     const read = this.#open.get(id)
     return read && this.keep(id, read)
@@ -109,7 +109,7 @@ export class OpenReads {
   }
 }
 
-async function onlyBatchOf(read: AddonRead, turns: ReadTurns): Promise<SentBatch> {
+async function onlyBatchOf(read: NativeRead, turns: ReadTurns): Promise<SentBatch> {
   try {
     const batch = await turns.run((isCold) => read.nextNative(isCold))
     return batch && new EngineBytes(batch)

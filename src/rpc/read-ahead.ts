@@ -3,7 +3,7 @@
 import { now, perProcess } from '../base/platform.js'
 import type { ReadTurns } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
-import type { AddonRead, NativeBatch } from '../native/binding.js'
+import type { NativeBatch, NativeRead } from '../native/binding.js'
 
 /** The limits on prefetched batches, for one connection and for all together. */
 const MAX_PER_CONNECTION = 2
@@ -39,7 +39,7 @@ export class ReadAhead {
   }
 
   /** Starts building the next batch if there is room. `lastBytes` is the size of the previous one. */
-  begin(id: number, read: AddonRead, lastBytes: number): void {
+  begin(id: number, read: NativeRead, lastBytes: number): void {
     // A client with overlapping calls may already have a prefetched batch.
     if (lastBytes > MAX_BYTES || this.#batches.has(id) || this.#session.closed) return
     const hidings = this.#hidings()

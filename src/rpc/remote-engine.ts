@@ -24,7 +24,7 @@ export function remoteEngine(rpc: RpcClient): Engine {
   return {
     head: remote('head'),
     askNewest: remote('newest'),
-    guardLog: () => rpc.guardLog(),
+    pinLog: () => rpc.pinLog(),
     versionAsync: remote('versionAsync'),
     lastVersion: remote('lastVersion'),
     appended: remote('appended'),

@@ -5,7 +5,7 @@ import { closed, hasCode } from '../base/errors.js'
 import { perProcess, wait } from '../base/platform.js'
 import { isLast, readUpTo } from '../log/read/batch.js'
 import { continued, isAsOfTime, isFollowing, orderOf } from '../log/read/spec.js'
-import type { NativeRead } from '../native/binding.js'
+import type { EngineRead } from '../native/binding.js'
 import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
 import { NOT_OPEN } from './reading-calls.js'
@@ -19,7 +19,7 @@ export const newReadId = (): number => ++ids.last
 /** The first batch of a read if it arrived with a wake-up, or else the group through which to request it. */
 type FirstBatch = Uint8Array | GroupedReads
 
-export class RemoteRead implements NativeRead {
+export class RemoteRead implements EngineRead {
   readonly #rpc: RpcClient
   readonly #id = newReadId()
   readonly #refuseOtherLog: () => void
@@ -34,7 +34,7 @@ export class RemoteRead implements NativeRead {
     // An older server would mistake the time for a position.
     if (rpc.peer.version < 2 && isAsOfTime(spec)) throw fromData(unknownCall('positionAt'))
     this.#rpc = rpc
-    this.#refuseOtherLog = rpc.guardLog(isFollowing(spec))
+    this.#refuseOtherLog = rpc.pinLog(isFollowing(spec))
     this.#rest = new Uint8Array(spec)
     this.#first = first
   }

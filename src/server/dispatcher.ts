@@ -20,7 +20,7 @@ import type { ListenSettings } from '../open/serve-options.js'
 import type { Store } from '../store.js'
 import type { Access, Caller } from './core/access.js'
 import { Admission } from './core/admission.js'
-import type { Connection } from './core/connection.js'
+import type { ServerConnection } from './core/connection.js'
 import type { Limits } from './core/limits.js'
 import type { Responder } from './core/port.js'
 import { HttpError, httpErrorOf, refuseSocket } from './core/problem.js'
@@ -30,11 +30,11 @@ import { EVENTFOLD } from './eventfold/methods.js'
 import { LIMITS as GRPC_LIMITS } from './grpc/limits.js'
 import { GrpcService } from './grpc/service.js'
 import { preflightHeaders } from './http/cors.js'
-import { Exchange } from './http/exchange.js'
+import { HttpExchange } from './http/exchange.js'
 import { Followers } from './http/followers.js'
 import { Metrics } from './http/metrics.js'
 import { readParameters, refusePreconditions } from './http/parameters.js'
-import type { Route, Shared } from './http/route.js'
+import type { HttpContext, Route } from './http/route.js'
 import { findRoute, LINK } from './http/routes.js'
 import { kurrentServices } from './kurrent/methods.js'
 import { RequestLog } from './request-log.js'
@@ -51,7 +51,7 @@ export interface DispatchSettings extends ListenSettings {
 }
 
 export class Dispatcher implements Responder {
-  readonly #shared: Shared
+  readonly #shared: HttpContext
   readonly #grpc: GrpcService
   readonly #rpc: RpcService
   readonly #gate: AcceptGate
@@ -103,12 +103,12 @@ export class Dispatcher implements Responder {
     }
   }
 
-  request(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
-    void this.#answer(connection, new Exchange(request, response, connection, this.#shared))
+  request(connection: ServerConnection, request: IncomingMessage, response: ServerResponse): void {
+    void this.#answer(connection, new HttpExchange(request, response, connection, this.#shared))
   }
 
   stream(
-    connection: Connection,
+    connection: ServerConnection,
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
     rawHeaders: string[],
@@ -118,7 +118,7 @@ export class Dispatcher implements Responder {
       return
     }
     const request = new Http2ServerRequest(stream, headers, {}, rawHeaders)
-    const exchange = new Exchange(
+    const exchange = new HttpExchange(
       request,
       new Http2ServerResponse(stream),
       connection,
@@ -127,7 +127,12 @@ export class Dispatcher implements Responder {
     void this.#answer(connection, exchange)
   }
 
-  webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void {
+  webSocket(
+    connection: ServerConnection,
+    request: IncomingMessage,
+    socket: Socket,
+    head: Buffer,
+  ): void {
     void this.#acceptRpc(connection, request, socket, head)
   }
 
@@ -147,7 +152,7 @@ export class Dispatcher implements Responder {
   }
 
   async #acceptRpc(
-    connection: Connection,
+    connection: ServerConnection,
     request: IncomingMessage,
     socket: Socket,
     head: Buffer,
@@ -189,7 +194,7 @@ export class Dispatcher implements Responder {
     this.#log?.http({ connection, caller, route: 'GET /link', start }, status)
   }
 
-  async #answer(connection: Connection, exchange: Exchange): Promise<void> {
+  async #answer(connection: ServerConnection, exchange: HttpExchange): Promise<void> {
     const shared = this.#shared
     const start = now()
     let release: (() => void) | undefined
@@ -260,7 +265,7 @@ export class Dispatcher implements Responder {
   }
 
   async #callGrpc(
-    connection: Connection,
+    connection: ServerConnection,
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
   ): Promise<void> {

@@ -3,7 +3,7 @@ import type { ServerHttp2Stream } from 'node:http2'
 import type { Logger } from '../base/logger.js'
 import { now } from '../base/platform.js'
 import type { Caller } from './core/access.js'
-import type { Connection } from './core/connection.js'
+import type { ServerConnection } from './core/connection.js'
 
 /** The first status is that of an insufficient token. RPC has none of its own, and takes HTTP's. */
 const REFUSALS = { http: [403, 401], grpc: [7, 16], rpc: [403] }
@@ -13,7 +13,7 @@ const GRPC_CANCELLED = 1
 const GRPC_METHOD = /^\/[\w.]{1,80}\/[A-Za-z]{1,40}$/
 
 interface Request {
-  readonly connection: Connection
+  readonly connection: ServerConnection
   readonly caller: Caller | undefined
   readonly route: string
   readonly start: number

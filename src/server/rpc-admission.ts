@@ -9,13 +9,13 @@ import { detachFollowers } from '../log/append/guard.js'
 import { endsOf, hasConditions, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
 import { eventsOf, payloadAt, tagsOf, unpack } from '../log/append/packed-events.js'
 import { type PayloadSchemas, schemaInputOf } from '../log/append/payload-schemas.js'
-import { checkEnvelope, checkPersonal } from '../log/append/raw-envelopes.js'
 import { withErrors } from '../log/append/receipt.js'
 import { SoughtValues } from '../log/append/sought-values.js'
 import { APPEND_CALL } from '../log/calls.js'
-import { isEnvelopeType } from '../log/codec/envelope.js'
 import { Packer } from '../log/codec/packer.js'
 import type { StoreContext } from '../log/context.js'
+import { checkEnvelope, checkPersonal } from '../log/personal/append/raw-envelopes.js'
+import { isEnvelopeType } from '../log/personal/codec/envelope.js'
 import { turnsOf } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
 import type { CallDeclaration, Writer } from '../log/writer.js'
@@ -26,7 +26,7 @@ import { type AdmittedConditions, admitConditions } from './core/conditions.js'
 import { outputsOf, type UncheckedEvent } from './core/schema-outputs.js'
 import { refuseWrongGuesses } from './rpc-guesses.js'
 
-export interface Client {
+export interface AdmittedClient {
   /** The store as the client sees it. */
   readonly context: StoreContext
   /** Aborts when its connection has ended. */
@@ -38,7 +38,7 @@ export interface Client {
 export function admittingWriter(
   whole: Session,
   schemas: PayloadSchemas | undefined,
-  { context, signal, channel }: Client,
+  { context, signal, channel }: AdmittedClient,
 ): Writer {
   const { writer, session } = context
   /** Set while an earlier call is still being admitted. Later calls wait for it. */

@@ -1,6 +1,6 @@
 // A client may decide on a state that it has kept, without loading it. The engine checks such a guess against the log. This
 // file checks the rest of what a load would have shown: a corrected snapshot, and other commands that queue for the entity.
-import { invalidateGuard, guardField, UNSET } from '../log/append/guard.js'
+import { guardField, invalidateGuard, UNSET } from '../log/append/guard.js'
 import { endsOf, viewOf } from '../log/append/packed.js'
 import type { StoreContext } from '../log/context.js'
 import { correctionNow } from '../log/state/corrections.js'

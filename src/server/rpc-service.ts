@@ -13,10 +13,10 @@ import type { Session } from '../log/read/session.js'
 import { WRITER_CALLS } from '../open/handlers.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from '../rpc/channel.js'
 import {
-  type Connection,
   type ConnectionOptions,
   Connections,
   HANDSHAKE_BYTES,
+  type RpcConnection,
 } from '../rpc/connection.js'
 import type { Share } from '../rpc/share.js'
 import { FRAME_BYTES, overWebSocket, SUBPROTOCOL } from '../rpc/web-socket.js'
@@ -81,7 +81,7 @@ export class RpcService {
     transport: Transport,
     { store, ...terms }: RpcCaller,
     signal: AbortSignal,
-  ): { channel: Channel; connection: Connection } {
+  ): { channel: Channel; connection: RpcConnection } {
     const context = contextOf(store, 'serve')
     const channel = new Channel(behind(this.#gate, transport), HANDSHAKE_BYTES)
     readInTurns(signal, terms.share.turns)

@@ -4,7 +4,7 @@ import type { WebSocket } from 'ws'
 import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
 import { clearInterval, setInterval } from '../base/platform.js'
 import type { Channel } from '../rpc/channel.js'
-import type { Connection } from '../rpc/connection.js'
+import type { RpcConnection } from '../rpc/connection.js'
 import { encode, KIND } from '../rpc/messages.js'
 import type { Share } from '../rpc/share.js'
 
@@ -20,7 +20,7 @@ interface RpcSocket {
   readonly client: WebSocket
   readonly socket: Socket
   readonly channel: Channel
-  readonly connection: Connection
+  readonly connection: RpcConnection
   readonly reservation: Reservation
   /** The socket's `bytesRead` when the last frame was complete. Later bytes are in the buffers of the WebSocket. */
   framedBytes: number
@@ -45,7 +45,7 @@ export class ServedSockets {
     client: WebSocket,
     socket: Socket,
     channel: Channel,
-    connection: Connection,
+    connection: RpcConnection,
     share: Share,
   ): void {
     const { bytesRead } = socket

@@ -6,7 +6,7 @@ import { invalidArgument } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
 import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { checkDeclarations, type Declarations } from '../log/read/declarations.js'
+import { checkDeclarations, type Declarations } from '../log/personal/read/declarations.js'
 
 const LOADING_MS = 30_000
 

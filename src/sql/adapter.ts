@@ -3,7 +3,7 @@ import { messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { Mutex } from '../base/loop/mutex.js'
 import type { Steps } from '../base/projection-target.js'
-import { type Driver, drive } from './steps.js'
+import { drive, type SqlDriver } from './steps.js'
 
 /**
  * Lets {@link projectInto} use any other SQL driver, or a query builder.
@@ -43,7 +43,7 @@ const CANNOT_WAIT = 'cannot return a promise'
 
 const sharings = new WeakMap<object, Sharing>()
 
-export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): Driver<Sql> {
+export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): SqlDriver<Sql> {
   const sharing = sharings.get(adapter) ?? new Sharing()
   sharings.set(adapter, sharing)
   /** The connections whose steps are still running, although the adapter has ended their transaction. */

@@ -5,18 +5,18 @@ import { invalidArgument } from '../base/errors.js'
 import { randomUUID } from '../base/platform.js'
 import type {
   ProjectionTarget,
-  SavedState,
   Steps,
+  StoredTargetState,
   TargetState,
-  Work,
+  TransactionWork,
 } from '../base/projection-target.js'
 import { warn } from '../base/warnings.js'
 import { NO_TRANSACTION } from './adapter.js'
-import { nextTurn } from './guard.js'
+import { nextTurn } from './interceptor.js'
 import { type Location, locate, signedWith, TABLE } from './location.js'
 import { isOutage } from './outages.js'
 import { Program } from './program.js'
-import { type Driver, drive, type Row, rowsOf, select, write } from './steps.js'
+import { drive, type Row, rowsOf, type SqlDriver, select, write } from './steps.js'
 import { misuse } from './transaction-control.js'
 
 const COLUMNS = `(
@@ -71,14 +71,14 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   readonly isOutage = isOutage
   readonly #name: string
   readonly #match: string
-  readonly #driver: Driver<Sql>
+  readonly #driver: SqlDriver<Sql>
   readonly #program: Program<Sql>
   readonly #warnings = new Set<string>()
   /** Set by the first `read()`. */
   #location!: Location
   #isChecked = false
 
-  constructor(name: string, match: string, openDriver: () => Driver<Sql>) {
+  constructor(name: string, match: string, openDriver: () => SqlDriver<Sql>) {
     this.#name = literal(name, 'options.name')
     this.#match = match
     this.#driver = openDriver()
@@ -93,7 +93,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     this.#driver.close()
   }
 
-  async read(): Promise<SavedState> {
+  async read(): Promise<StoredTargetState> {
     this.#location ??= await locate(this.#driver, this.#name)
     // Try reading first, so that a role without permission to create tables can use an existing one.
     const found = await this.#read().catch((error: unknown) => {
@@ -113,11 +113,19 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     )
   }
 
-  commit(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean> {
+  commit(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    work: TransactionWork<Sql>,
+  ): Promise<boolean> {
     return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, work, false))
   }
 
-  reset(expected: Partial<TargetState>, next: TargetState, work: Work<Sql>): Promise<boolean> {
+  reset(
+    expected: Partial<TargetState>,
+    next: TargetState,
+    work: TransactionWork<Sql>,
+  ): Promise<boolean> {
     return this.#driver.run('write', (sql) => this.#transaction(sql, expected, next, work, true))
   }
 
@@ -141,7 +149,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     sql: Sql,
     expected: Partial<TargetState>,
     next: TargetState,
-    work: Work<Sql>,
+    work: TransactionWork<Sql>,
     isReset: boolean,
   ): Steps<boolean> {
     const attempt = this.#signature + randomId()
@@ -203,7 +211,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     return `INSERT INTO ${this.#location.table} (name, id, store, revision, checkpoint, attempt) VALUES (${values})`
   }
 
-  async #read(): Promise<SavedState | undefined> {
+  async #read(): Promise<StoredTargetState | undefined> {
     const [row] = await select(
       this.#driver,
       `SELECT id, store, revision, checkpoint, attempt FROM ${this.#location.table} WHERE name = ${this.#name}`,
@@ -251,7 +259,10 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
    * Creates the table or the row, and reads the row. Processes that start together race to do this, so a failure
    * matters only if the table or row is still missing afterwards.
    */
-  async #createAndRead(statement: string, needsRow = false): Promise<SavedState | undefined> {
+  async #createAndRead(
+    statement: string,
+    needsRow = false,
+  ): Promise<StoredTargetState | undefined> {
     try {
       await write(this.#driver, statement)
     } catch (error) {

@@ -7,7 +7,7 @@ import { Mutex } from '../base/loop/mutex.js'
 import type { Steps } from '../base/projection-target.js'
 import { adapterDriver, type SqlAdapter } from './adapter.js'
 import { isOutage } from './outages.js'
-import type { Driver } from './steps.js'
+import type { SqlDriver } from './steps.js'
 import { drive, type Row } from './steps.js'
 
 /** The parts of a `pg` connection that a projection uses. */
@@ -43,7 +43,7 @@ export interface SqliteDatabase {
 /**
  * Validates the database argument, and returns a function that creates its driver. The database is not used until then.
  */
-export function driverFor(database: unknown): () => Driver<unknown> {
+export function driverFor(database: unknown): () => SqlDriver<unknown> {
   const has = (...methods: string[]): boolean =>
     methods.every((name) => typeof Object(database)[name] === 'function')
   if (has('connect', 'on') && 'totalCount' in (database as object))
@@ -72,11 +72,11 @@ const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'"
 
 /** pg emits an error for each lost connection, which would end the process if there were no listener. */
 const ignore = (): void => {}
-const guarded = new WeakSet<PostgresPool>()
+const hasListener = new WeakSet<PostgresPool>()
 
-function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
-  if (!guarded.has(pool)) pool.on('error', ignore)
-  guarded.add(pool)
+function postgresDriver(pool: PostgresPool): SqlDriver<PostgresClient> {
+  if (!hasListener.has(pool)) pool.on('error', ignore)
+  hasListener.add(pool)
   let inUse: PostgresClient | undefined
   const release = (destroy: boolean): void => {
     if (!destroy) inUse?.off('error', ignore)
@@ -113,7 +113,7 @@ function postgresDriver(pool: PostgresPool): Driver<PostgresClient> {
 /** A SQLite database is one connection, so the projections that share it take turns. */
 const turns = new WeakMap<SqliteDatabase, Mutex>()
 
-function sqliteDriver(database: SqliteDatabase): Driver<SqliteDatabase> {
+function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
   const mutex = turns.get(database) ?? new Mutex()
   turns.set(database, mutex)
   /** Undefined in early versions of `node:sqlite`, which do not report this. */

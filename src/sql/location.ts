@@ -1,7 +1,7 @@
 // Decides which checkpoint table a projection uses. In PostgreSQL, each schema on the search path can have one.
 import { digestOf } from '../base/projection-target.js'
 import { isOutage } from './outages.js'
-import type { Driver } from './steps.js'
+import type { SqlDriver } from './steps.js'
 import { type Row, select } from './steps.js'
 
 export const TABLE = 'tetralog_projections'
@@ -29,7 +29,7 @@ const EXISTING = `SELECT quote_ident(nspname) AS name
 export const signedWith = (start: string): string =>
   `(attempt LIKE '${start}%' OR attempt NOT LIKE '%:%')`
 
-async function currentSchema<Sql>(driver: Driver<Sql>) {
+async function currentSchema<Sql>(driver: SqlDriver<Sql>) {
   if (driver.kind === 'sqlite') return undefined
   try {
     return (await select(driver, CURRENT))[0]
@@ -49,7 +49,7 @@ function intendedSchema({ setting, name }: Row): string {
 }
 
 /** `name` is the projection's name as an SQL literal. */
-export async function locate<Sql>(driver: Driver<Sql>, name: string): Promise<Location> {
+export async function locate<Sql>(driver: SqlDriver<Sql>, name: string): Promise<Location> {
   const current = await currentSchema(driver)
   const schema = digestOf(current === undefined ? '' : intendedSchema(current))
   if (!current?.name) return { table: TABLE, schema, isPostgres: false, hasSessionPath: false }

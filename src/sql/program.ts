@@ -1,30 +1,31 @@
-// Runs the program's part of each transaction, under a guard.
-import type { Steps, Transaction, Work } from '../base/projection-target.js'
-import { Guard, type Guarded } from './guard.js'
+// Runs the program's part of each transaction, under an interceptor.
+import type { Steps, Transaction, TransactionWork } from '../base/projection-target.js'
+import { Interceptor, type TransactionInfo } from './interceptor.js'
 import { LongWait } from './long-wait.js'
-import type { Driver } from './steps.js'
+import type { SqlDriver } from './steps.js'
 
 const SAVEPOINT = 'SAVEPOINT tetralog_event'
 
 export class Program<Sql> {
-  readonly #driver: Driver<Sql>
+  readonly #driver: SqlDriver<Sql>
   readonly #warn: (problem: string) => void
   readonly #longWait: LongWait
 
-  constructor(name: string, driver: Driver<Sql>, warn: (problem: string) => void) {
+  constructor(name: string, driver: SqlDriver<Sql>, warn: (problem: string) => void) {
     this.#driver = driver
     this.#warn = warn
     this.#longWait = new LongWait(name)
   }
 
   /** Once this has ended, none of the program's statements is running, and no other can start. */
-  *run(connection: Sql, transaction: Guarded, work: Work<Sql>): Steps {
+  *run(connection: Sql, transaction: TransactionInfo, work: TransactionWork<Sql>): Steps {
     const query = (text: string): unknown => this.#driver.query(connection, text)
-    const open = (): Guard<Sql> => Guard.open(connection, transaction, this.#driver, this.#warn)
-    let guard = open()
+    const open = (): Interceptor<Sql> =>
+      Interceptor.open(connection, transaction, this.#driver, this.#warn)
+    let interceptor = open()
     const calls: Transaction<Sql> = {
       call: (one) => {
-        const waiting = guard.call(one)
+        const waiting = interceptor.call(one)
         if (waiting !== undefined) this.#longWait.begin(transaction.isReset ? 'reset' : 'apply')
         return waiting
       },
@@ -35,9 +36,9 @@ export class Program<Sql> {
           yield calls.call(one)
         } catch (error) {
           if (!isSkipped(error)) throw error
-          yield guard.close(true)
+          yield interceptor.close(true)
           yield query(`ROLLBACK TO ${SAVEPOINT}`)
-          guard = open()
+          interceptor = open()
           isDone = false
         }
         yield query(`RELEASE ${SAVEPOINT}`)
@@ -50,7 +51,7 @@ export class Program<Sql> {
       hasFailed = false
     } finally {
       this.#longWait.end()
-      yield guard.close(hasFailed)
+      yield interceptor.close(hasFailed)
     }
   }
 }

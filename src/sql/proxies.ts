@@ -1,9 +1,9 @@
-// Wraps a connection, and the statements and query builders that come from it, so that every call passes a guard.
+// Wraps a connection, and the statements and query builders that come from it, so that every call passes an interceptor.
 import { isDateValue } from '../base/validate/clock.js'
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
 import { controlIn, misuse } from './transaction-control.js'
 
-export type Method = (...args: unknown[]) => unknown
+export type DriverMethod = (...args: unknown[]) => unknown
 
 export interface Gate {
   /** The writes that a query builder has begun to build, and has not run. */
@@ -11,7 +11,7 @@ export interface Gate {
   /** Throws unless the connection may be used now. Returns `statement` as it is to be sent. */
   admit(statement?: unknown): unknown
   /** Makes an admitted call. */
-  send(method: Method, self: unknown, args: unknown[]): unknown
+  send(method: DriverMethod, self: unknown, args: unknown[]): unknown
 }
 
 /** The methods of a connection that take a statement. */
@@ -85,13 +85,13 @@ class Wrapper implements ProxyHandler<object> {
     if (name === 'constructor' || (typeof real === 'function' && name in Function.prototype))
       return value
     if (FREES.has(name)) return value.bind(real)
-    const method = (...args: unknown[]) => this.#call(name, value as Method, real, args)
+    const method = (...args: unknown[]) => this.#call(name, value as DriverMethod, real, args)
     // A function can have members, as Kysely's `fn` does.
     return this.#isConnection ? Object.assign(method, value) : method
   }
 
   apply(_: object, self: unknown, args: unknown[]): unknown {
-    return this.#call('', this.#real as Method, self, args)
+    return this.#call('', this.#real as DriverMethod, self, args)
   }
 
   set(_: object, name: string | symbol, value: unknown): boolean {
@@ -115,7 +115,7 @@ class Wrapper implements ProxyHandler<object> {
     return Reflect.getPrototypeOf(this.#real)
   }
 
-  #call(name: string | symbol, method: Method, self: unknown, args: unknown[]): unknown {
+  #call(name: string | symbol, method: DriverMethod, self: unknown, args: unknown[]): unknown {
     const gate = this.#gate
     for (let nth = 0; nth < args.length; nth++) {
       const value = args[nth]
@@ -164,7 +164,7 @@ class Wrapper implements ProxyHandler<object> {
     }
     // better-sqlite3, which has `pragma()`, passes the program's own arguments to the callback.
     if (typeof value !== 'function' || !NESTS.has(name) || 'pragma' in this.#real) return value
-    return (nested: unknown, ...rest: unknown[]) => value(guarded(gate, nested), ...rest)
+    return (nested: unknown, ...rest: unknown[]) => value(intercepted(gate, nested), ...rest)
   }
 }
 
@@ -172,12 +172,12 @@ export const isPostgresClient = (connection: unknown): connection is PostgresCli
   typeof Object(connection).escapeIdentifier === 'function'
 
 /** A client of `pg` runs everything through `query()`, which reports errors to a promise or a callback. */
-function guardedClient(gate: Gate, client: PostgresClient): PostgresClient {
+function interceptedClient(gate: Gate, client: PostgresClient): PostgresClient {
   function query(...args: unknown[]): unknown {
     let result: unknown
     try {
       args[0] = gate.admit(args[0])
-      result = gate.send(client.query as Method, client, args)
+      result = gate.send(client.query as DriverMethod, client, args)
     } catch (error) {
       const callback = args.at(-1)
       if (typeof callback === 'function') return void Promise.resolve().then(() => callback(error))
@@ -198,8 +198,8 @@ function guardedClient(gate: Gate, client: PostgresClient): PostgresClient {
 }
 
 /** Returns an object with the type and the behaviour of `connection`. */
-export function guarded<Sql>(gate: Gate, connection: Sql): Sql {
+export function intercepted<Sql>(gate: Gate, connection: Sql): Sql {
   if (Object(connection) !== connection) return connection
-  if (isPostgresClient(connection)) return guardedClient(gate, connection) as Sql
+  if (isPostgresClient(connection)) return interceptedClient(gate, connection) as Sql
   return new Wrapper(gate, connection as object, true).proxy as Sql
 }

@@ -5,7 +5,7 @@ import { isThenable } from '../base/thenable.js'
 
 export type Row = Readonly<Record<string, unknown>>
 
-export interface Driver<Sql> {
+export interface SqlDriver<Sql> {
   readonly kind: 'postgres' | 'sqlite' | 'adapter'
   /** Returns the rows of a `SELECT`, or a promise of them. */
   query(sql: Sql, text: string): unknown
@@ -40,17 +40,17 @@ export async function drive<T>(steps: Steps<T>): Promise<T> {
   return step.value
 }
 
-export function* rowsOf<Sql>(driver: Driver<Sql>, sql: Sql, text: string): Steps<Row[]> {
+export function* rowsOf<Sql>(driver: SqlDriver<Sql>, sql: Sql, text: string): Steps<Row[]> {
   const rows = yield driver.query(sql, text)
   if (Array.isArray(rows)) return rows
   throw invalidArgument('database.query', 'must return the rows of a SELECT as an array')
 }
 
-export const select = <Sql>(driver: Driver<Sql>, text: string): Promise<Row[]> =>
+export const select = <Sql>(driver: SqlDriver<Sql>, text: string): Promise<Row[]> =>
   driver.run('read', (sql) => rowsOf(driver, sql, text))
 
 /** Runs one statement in a transaction of its own. */
-export const write = <Sql>(driver: Driver<Sql>, text: string): Promise<void> =>
+export const write = <Sql>(driver: SqlDriver<Sql>, text: string): Promise<void> =>
   driver.run('write', function* (sql) {
     yield driver.query(sql, text)
   })

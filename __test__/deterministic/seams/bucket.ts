@@ -1,8 +1,8 @@
 // Replaces the S3 back end with one bucket in memory. A request or its reply can be lost, and a request can arrive late.
 import { createHash, webcrypto } from 'node:crypto'
-import type { Backend, Call } from '../../../src/bucket/backends/backend.js'
+import type { Backend, BackendCall } from '../../../src/bucket/backends/backend.js'
 import type { ServerTraits } from '../../../src/bucket/backends/bucket.js'
-import { TooLarge } from '../../../src/bucket/backends/retries.js'
+import { ObjectTooLarge } from '../../../src/bucket/backends/retries.js'
 import type { S3Location } from '../../../src/bucket/location.js'
 import { chance, pick, spread } from '../random.js'
 import { EPOCH_MS, latency, note, schedule, sim, sleep } from '../scheduler.js'
@@ -24,7 +24,7 @@ export function createBucket(): void {
 export const keysBelow = (prefix: string): string[] =>
   [...bucket.objects.keys()].filter((key) => key.startsWith(prefix) && !bucket.hidden.has(key))
 
-function request<T>({ retry }: Call, method: string, key: string, run: () => T): Promise<T> {
+function request<T>({ retry }: BackendCall, method: string, key: string, run: () => T): Promise<T> {
   return retry(async () => {
     const fate = chance(bucket.losses) ? pick(['lost', 'late', 'unanswered']) : 'answered'
     await sleep(latency(method))
@@ -50,7 +50,7 @@ export async function openS3({ prefix }: S3Location): Promise<Backend> {
         const bytes = hidden.has(prefix + key) ? undefined : objects.get(prefix + key)
         if (typeof extent !== 'number')
           return bytes?.subarray(extent.offset, extent.offset + extent.length)
-        if (bytes && bytes.length > extent) throw new TooLarge(extent)
+        if (bytes && bytes.length > extent) throw new ObjectTooLarge(extent)
         return bytes
       }),
     async list(start, call, visit) {

@@ -35,7 +35,7 @@ const isRefusal = ({ code, reason, message = '' }: Failure): boolean =>
   (code === 'ERR_KEY' && reason === 'erased') ||
   /hold personal data|has the field 'phone' in the clear/.test(message)
 const isRecorded = (store: Store): boolean =>
-  contextOf(store, 'test').queue.declarations.stamp !== 0
+  contextOf(store, 'test').queue.declarations.revisionCode !== 0
 
 const ordersOf = (store: Store, customer: string): Promise<RecordedEvent[]> =>
   store.query({ fact: 'placed', payload: { customer } }).toArray()

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { connect, type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http2'
 import { onTestFinished } from 'vitest'
 import { Frames } from '../../../src/server/grpc/frames.js'
-import type { Message } from '../../../src/server/grpc/schema.js'
+import type { ProtoMessage } from '../../../src/server/grpc/schema.js'
 import { STATUS } from '../../../src/server/grpc/status.js'
 import type { ProposedEvent } from '../../../src/server/kurrent/messages/proposed-event.js'
 import { END } from '../../../src/server/kurrent/messages/shared.js'
@@ -11,7 +11,7 @@ import {
   AppendRequest,
   AppendResponse,
   DeleteRequest,
-  type ReadOptions,
+  type KurrentReadOptions,
   ReadRequest,
   ReadResponse,
   type WriteOptions,
@@ -21,7 +21,7 @@ export const STREAMS = '/event_store.client.streams.Streams'
 export const RECORDS = '/kurrentdb.protocol.v2.streams.StreamsService'
 export const GROUPS = '/event_store.client.persistent_subscriptions.PersistentSubscriptions'
 
-export const framed = <T>(type: Message<T>, ...values: NoInfer<T>[]): Buffer =>
+export const framed = <T>(type: ProtoMessage<T>, ...values: NoInfer<T>[]): Buffer =>
   Buffer.concat(values.map((value) => type.frame(value).take()))
 
 export const proposed = (
@@ -82,7 +82,7 @@ export function bareClient(url: string, given: OutgoingHttpHeaders = {}) {
     return ended
   }
 
-  const readRequest = (name: string, options: ReadOptions): Buffer =>
+  const readRequest = (name: string, options: KurrentReadOptions): Buffer =>
     framed(ReadRequest, {
       options: {
         ...(name === '$all' ? { all: { start: true } } : { stream: { name, start: true } }),
@@ -95,14 +95,14 @@ export function bareClient(url: string, given: OutgoingHttpHeaders = {}) {
     open,
     call,
     /** Gives summaries, or the exception or status. */
-    async read(name: string, options: ReadOptions = {}): Promise<string[] | string> {
+    async read(name: string, options: KurrentReadOptions = {}): Promise<string[] | string> {
       const { status, messages } = await call(
         `${STREAMS}/Read`,
         readRequest(name, { count: END, ...options }),
       )
       return status === 'OK' ? messages.map(ReadResponse.decode).map(summaryOf) : status
     },
-    subscribe(name: string, options: ReadOptions = {}) {
+    subscribe(name: string, options: KurrentReadOptions = {}) {
       const opened = open(`${STREAMS}/Read`)
       opened.stream.end(readRequest(name, { subscription: true, ...options }))
       return { ...opened, seen: () => opened.messages.map(ReadResponse.decode).map(summaryOf) }

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store, uuidFrom } from '../../../index.js'
-import { Source } from '../../../src/cli/kurrent/source.js'
+import { KurrentSource } from '../../../src/cli/kurrent/source.js'
 import { END } from '../../../src/server/kurrent/messages/shared.js'
 import { startCommand, tetralog } from '../../helpers/command.js'
 import { hasOpenssl } from '../../helpers/openssl.js'
@@ -102,10 +102,10 @@ test.each([false, true])(
 test('an import does not take an event that is appended meanwhile for a scavenged one', async () => {
   const { url, store } = await served()
   await bareClient(url).append('$$a', [proposed('$metadata', '{"$tb":5}')])
-  const { readStream } = Source.prototype
-  const asking = vi.spyOn(Source.prototype, 'readStream')
+  const { readStream } = KurrentSource.prototype
+  const asking = vi.spyOn(KurrentSource.prototype, 'readStream')
   onTestFinished(() => asking.mockRestore())
-  asking.mockImplementationOnce(async function* (this: Source, ...given) {
+  asking.mockImplementationOnce(async function* (this: KurrentSource, ...given) {
     await store.append({ entity: 'a', fact: 'late' })
     yield* readStream.apply(this, given)
   })

@@ -8,7 +8,7 @@ import { inKurrentTerms } from '../../../src/server/kurrent/errors.js'
 import { END, propertyOf } from '../../../src/server/kurrent/messages/shared.js'
 import {
   AppendRequest,
-  type ReadOptions,
+  type KurrentReadOptions,
   ReadRequest,
   ReadResponse,
 } from '../../../src/server/kurrent/messages/streams.js'
@@ -24,7 +24,7 @@ const metadata = (text: string) => [proposed('$metadata', text)]
 async function read(
   client: ReturnType<typeof bareClient>,
   name: string,
-  { from, ...options }: ReadOptions & { from?: number } = {},
+  { from, ...options }: KurrentReadOptions & { from?: number } = {},
 ) {
   const stream = from === END ? { name, end: true as const } : { name, revision: from ?? 0 }
   const request = { stream, count: END, control: { compatibility: 1 }, ...options }

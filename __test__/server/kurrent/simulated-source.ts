@@ -9,7 +9,7 @@ import { STATUS } from '../../../src/server/grpc/status.js'
 import { InfoResponse } from '../../../src/server/kurrent/messages/groups.js'
 import { END, type EventRecord } from '../../../src/server/kurrent/messages/shared.js'
 import {
-  type ReadOptions,
+  type KurrentReadOptions,
   ReadRequest,
   ReadResponse,
 } from '../../../src/server/kurrent/messages/streams.js'
@@ -41,7 +41,7 @@ export async function sourceWith(rows: Row[]) {
       })
       .filter(({ stream, revision }) => !names.includes(`${revision}@${stream}`))
 
-  function read({ all, stream, backwards, count, control }: ReadOptions): Answer {
+  function read({ all, stream, backwards, count, control }: KurrentReadOptions): Answer {
     const responsesOf = (records: EventRecord[]): ReadResponse[] =>
       (backwards ? records.reverse() : records)
         .slice(0, count)

@@ -5,7 +5,7 @@ import { fromJSON, type MessageTypeDefinition } from '@grpc/proto-loader'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { Frames } from '../../../src/server/grpc/frames.js'
-import { Writer } from '../../../src/server/grpc/protobuf.js'
+import { ProtoWriter } from '../../../src/server/grpc/protobuf.js'
 import * as schema from '../../../src/server/grpc/schema.js'
 import { GrpcError } from '../../../src/server/grpc/status.js'
 import {
@@ -64,7 +64,7 @@ test('the expected length of a field does not change its bytes', () => {
   for (const length of lengths) {
     const content = Buffer.alloc(length, 'content')
     for (const expected of lengths) {
-      const [guessing, knowing] = [new Writer(), new Writer()]
+      const [guessing, knowing] = [new ProtoWriter(), new ProtoWriter()]
       const start = guessing.beginField(1, expected)
       guessing.raw(content)
       guessing.endField(start, expected)
@@ -138,7 +138,7 @@ test('messages are found wherever their bytes are cut', () => {
   )
 })
 
-const sample = <T>(path: string, type: schema.Message<T>, value: NoInfer<T>) => ({
+const sample = <T>(path: string, type: schema.ProtoMessage<T>, value: NoInfer<T>) => ({
   path,
   decode: type.decode as (bytes: Buffer) => unknown,
   bytes: type.encode(value),
@@ -257,7 +257,7 @@ test('the server answers mutated requests without failing', async () => {
 
 test('huge counts, lengths and depths are refused', async () => {
   const { client, store } = await withClient()
-  const writer = new Writer()
+  const writer = new ProtoWriter()
   const starts = [1, 2, 2, ...Array(500).fill([6, 1]).flat()].map((field) =>
     writer.beginField(field),
   )

@@ -7,7 +7,7 @@ type Message =
   | { readonly call: string; readonly id?: number; readonly argument: unknown }
   | { readonly answer: number; readonly result?: unknown; readonly error?: ErrorData }
 
-export interface Port {
+export interface LinkPort {
   postMessage(message: Message): void
   on(event: 'message', listener: (message: Message) => void): unknown
 }
@@ -19,7 +19,7 @@ type ResultOf<F> = F extends (argument: never) => infer R ? Awaited<R> : never
 export class Link<Other extends Handlers<Other>> {
   /** Called when a call starts or settles, with whether any call is still waiting for its reply. */
   onWaiting: ((isWaiting: boolean) => void) | undefined
-  readonly #port: Port
+  readonly #port: LinkPort
   readonly #pending = new Map<
     number,
     { resolve(result: never): void; reject(error: unknown): void }
@@ -27,7 +27,7 @@ export class Link<Other extends Handlers<Other>> {
   #calls = 0
   #failure: Error | undefined
 
-  constructor(port: Port, own: object) {
+  constructor(port: LinkPort, own: object) {
     this.#port = port
     port.on('message', (message) => {
       if ('answer' in message) this.#settle(message)

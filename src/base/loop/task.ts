@@ -77,7 +77,7 @@ export class Task {
   #alarm: { readonly timer: Timer; readonly dueAt: number } | undefined
   #endSleep: ((isEarly: boolean) => void) | undefined
   #isWoken = false
-  #isDeaf = false
+  #ignoresWakeUps = false
   #warnedOf: string | undefined
 
   constructor(settings: TaskSettings) {
@@ -165,10 +165,10 @@ export class Task {
     if (this.isStopped) return
     // A wake-up from before the failure is dropped, or a step that wakes its own task would never pause.
     this.#isWoken = false
-    this.#isDeaf = this.#settings.isPatient === true
+    this.#ignoresWakeUps = this.#settings.isPatient === true
     const usualMs = this.failed(error)
     await this.sleep((await this.#settings.onFailure?.(this.problem as Failures)) ?? usualMs)
-    this.#isDeaf = false
+    this.#ignoresWakeUps = false
   }
 
   /** Resolves with false after the time, or with true once the task is woken or stopped. Sleeps must not overlap. */
@@ -182,7 +182,7 @@ export class Task {
 
   /** Ends the current sleep, or else the next one of this step, within `ms` at the latest. */
   wake(ms = 0): void {
-    if (this.#isDeaf) return
+    if (this.#ignoresWakeUps) return
     if (ms > 0) this.#setAlarm(ms)
     else this.#ring()
   }

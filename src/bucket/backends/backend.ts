@@ -1,9 +1,9 @@
 // The interface that the S3, folder and module back ends implement. `open.ts` adds the behaviour that they share.
-import type { Extent, PageVisitor, ServerTraits } from './bucket.js'
+import type { PageVisitor, ReadExtent, ServerTraits } from './bucket.js'
 import type { Operation } from './retries.js'
 
 /** The context of one call to a back end. */
-export interface Call {
+export interface BackendCall {
   readonly signal: AbortSignal
   /** Retries an operation until it succeeds, throws a `Refusal`, or has made no progress for too long. */
   retry<T>(operation: Operation<T>): Promise<T>
@@ -17,13 +17,13 @@ export interface Backend {
    */
   readonly hedges: boolean
   readonly server?: ServerTraits
-  put(key: string, body: Uint8Array, call: Call): Promise<void>
+  put(key: string, body: Uint8Array, call: BackendCall): Promise<void>
   /** A range is never empty. Throws `TooLarge` for an object over the maximum. */
-  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined>
+  get(key: string, extent: ReadExtent, call: BackendCall): Promise<Buffer | undefined>
   /** The keys may come in any order, and more than once. */
-  list(prefix: string, call: Call, visit: PageVisitor, pageKeys?: number): Promise<void>
+  list(prefix: string, call: BackendCall, visit: PageVisitor, pageKeys?: number): Promise<void>
   /** See `Bucket.ageOf()`. */
-  ageOf?(key: string, call: Call): Promise<number>
-  delete(key: string, call: Call): Promise<void>
+  ageOf?(key: string, call: BackendCall): Promise<number>
+  delete(key: string, call: BackendCall): Promise<void>
   close?(): void
 }

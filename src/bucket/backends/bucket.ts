@@ -9,7 +9,7 @@ export interface ByteRange {
 }
 
 /** What to read of an object: a range, or all of it if it has at most this many bytes. */
-export type Extent = ByteRange | number
+export type ReadExtent = ByteRange | number
 
 /** The maximum size of a lease, a probe, or a response that has no object. */
 export const SMALL_OBJECT_BYTES = 64 * 1024
@@ -45,7 +45,7 @@ export interface Bucket {
    * Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. An object
    * that is too large counts as damaged, so the call rejects as 'missing'.
    */
-  get(key: string, extent: Extent, signal?: AbortSignal): Promise<Buffer | undefined>
+  get(key: string, extent: ReadExtent, signal?: AbortSignal): Promise<Buffer | undefined>
   /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. Only a probe sets `pageKeys`. */
   list(prefix: string, signal?: AbortSignal, pageKeys?: number): Promise<string[]>
   /**

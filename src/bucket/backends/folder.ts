@@ -18,10 +18,10 @@ import {
 import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
 import { platform, randomBytes } from '../../base/platform.js'
-import type { Backend, Call } from './backend.js'
-import type { Extent, PageVisitor } from './bucket.js'
+import type { Backend, BackendCall } from './backend.js'
+import type { PageVisitor, ReadExtent } from './bucket.js'
 import { FileCalls } from './file-calls.js'
-import { type Attempt, Refusal, TooLarge } from './retries.js'
+import { ObjectTooLarge, Refusal, type RequestAttempt } from './retries.js'
 
 /** Files are read, written and synced in pieces, so that a slow disk shows progress. */
 const PIECE_BYTES = 2 * 1024 * 1024
@@ -75,7 +75,7 @@ export class FolderBackend implements Backend {
     this.#root = root
   }
 
-  put(key: string, body: Uint8Array, call: Call): Promise<void> {
+  put(key: string, body: Uint8Array, call: BackendCall): Promise<void> {
     return this.#retry(call, async (io) => {
       await this.#createRoot(io)
       const temporary = this.#temporaryPath()
@@ -97,7 +97,7 @@ export class FolderBackend implements Backend {
     })
   }
 
-  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
+  get(key: string, extent: ReadExtent, call: BackendCall): Promise<Buffer | undefined> {
     return this.#retry(call, async (io) => {
       const reading = this.#withFile(io, join(this.#root, key), 'r', (file) =>
         readRange(io, file, extent),
@@ -109,7 +109,7 @@ export class FolderBackend implements Backend {
     })
   }
 
-  async list(prefix: string, call: Call, visit: PageVisitor): Promise<void> {
+  async list(prefix: string, call: BackendCall, visit: PageVisitor): Promise<void> {
     const folders = [prefix.slice(0, prefix.lastIndexOf('/') + 1)]
     for (const folder of folders) {
       for await (const entries of this.#entriesOf(folder, call)) {
@@ -128,7 +128,7 @@ export class FolderBackend implements Backend {
   }
 
   /** Only the increments can be too many to read at once, which is faster. */
-  async *#entriesOf(folder: string, call: Call): AsyncGenerator<readonly Dirent[]> {
+  async *#entriesOf(folder: string, call: BackendCall): AsyncGenerator<readonly Dirent[]> {
     const path = join(this.#root, folder)
     if (folder !== 'increments/') {
       const read = (io: Io) => io(() => readdir(path, { withFileTypes: true }))
@@ -160,7 +160,7 @@ export class FolderBackend implements Backend {
   }
 
   /** Compares the object's time with that of a new file, so that both come from the same clock. */
-  ageOf(key: string, call: Call): Promise<number> {
+  ageOf(key: string, call: BackendCall): Promise<number> {
     return this.#retry(call, async (io) => {
       // Opening a file makes a network file system refresh its cached times.
       const timeOf = (path: string, flags: string) =>
@@ -174,7 +174,7 @@ export class FolderBackend implements Backend {
     })
   }
 
-  delete(key: string, call: Call): Promise<void> {
+  delete(key: string, call: BackendCall): Promise<void> {
     return this.#retry(call, async (io) => {
       await io(() => unlink(join(this.#root, key))).catch(ignoring(...ABSENT))
       const folders = this.#foldersOf(key)
@@ -193,7 +193,7 @@ export class FolderBackend implements Backend {
     })
   }
 
-  #retry<T>(call: Call, operation: (io: Io) => Promise<T>): Promise<T> {
+  #retry<T>(call: BackendCall, operation: (io: Io) => Promise<T>): Promise<T> {
     return call.retry((attempt) =>
       operation(this.#ioOf(attempt)).catch((error: unknown) => {
         const advice = ADVICE[codeOf(error)]
@@ -202,7 +202,7 @@ export class FolderBackend implements Backend {
     )
   }
 
-  #ioOf({ signal, progress }: Attempt): Io {
+  #ioOf({ signal, progress }: RequestAttempt): Io {
     let done = 0
     return async (call) => {
       const result = await this.#calls.run(call, signal)
@@ -314,9 +314,9 @@ async function writeAll(io: Io, file: FileHandle, body: Uint8Array): Promise<voi
   } while (done < body.length)
 }
 
-async function readRange(io: Io, file: FileHandle, extent: Extent): Promise<Buffer> {
+async function readRange(io: Io, file: FileHandle, extent: ReadExtent): Promise<Buffer> {
   const { size } = await io(() => file.stat())
-  if (typeof extent === 'number' && size > extent) throw new TooLarge(extent)
+  if (typeof extent === 'number' && size > extent) throw new ObjectTooLarge(extent)
   const { offset, length } = typeof extent === 'number' ? { offset: 0, length: size } : extent
   const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, size - offset)))
   for (let done = 0; done < bytes.length; ) {

@@ -5,8 +5,8 @@ import type { TLSSocket } from 'node:tls'
 import { messageOf } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { now } from '../../base/platform.js'
-import type { ByteRange, Extent } from './bucket.js'
-import { type Attempt, Refusal, TooLarge } from './retries.js'
+import type { ByteRange, ReadExtent } from './bucket.js'
+import { ObjectTooLarge, Refusal, type RequestAttempt } from './retries.js'
 
 export interface HttpRequest {
   readonly method: string
@@ -14,7 +14,7 @@ export interface HttpRequest {
   readonly headers: http.OutgoingHttpHeaders
   readonly body: Uint8Array | undefined
   /** What to read of a successful response. */
-  readonly extent: Extent
+  readonly extent: ReadExtent
 }
 
 export interface HttpResponse {
@@ -51,7 +51,10 @@ export class HttpClient {
     this.#agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_MS })
   }
 
-  async send({ body, extent, ...options }: HttpRequest, attempt: Attempt): Promise<HttpResponse> {
+  async send(
+    { body, extent, ...options }: HttpRequest,
+    attempt: RequestAttempt,
+  ): Promise<HttpResponse> {
     const { signal } = attempt
     signal.throwIfAborted()
     // Whatever broke the previous attempt's connection has probably broken the idle ones too.
@@ -85,7 +88,11 @@ export class HttpClient {
   }
 }
 
-async function upload(request: ClientRequest, body: Uint8Array, attempt: Attempt): Promise<void> {
+async function upload(
+  request: ClientRequest,
+  body: Uint8Array,
+  attempt: RequestAttempt,
+): Promise<void> {
   let isAnswered = false
   const invitation = new Promise<boolean>((resolve) => {
     request.once('continue', () => resolve(true)).once('close', () => resolve(false))
@@ -114,14 +121,16 @@ async function upload(request: ClientRequest, body: Uint8Array, attempt: Attempt
 /** Reads the whole body. Node.js throws if the connection closes before the declared length or the last chunk. */
 async function download(
   response: IncomingMessage,
-  extent: Extent,
-  attempt: Attempt,
+  extent: ReadExtent,
+  attempt: RequestAttempt,
 ): Promise<Buffer> {
   const isWhole = typeof extent === 'number'
   if (!isWhole && response.statusCode !== 206) return cutRange(response, extent, attempt)
   const maxBytes = isWhole ? extent : extent.length
   const tooLarge = (): Error =>
-    isWhole ? new TooLarge(maxBytes) : new Error('the server did not send the requested range')
+    isWhole
+      ? new ObjectTooLarge(maxBytes)
+      : new Error('the server did not send the requested range')
   const declared = Number(response.headers['content-length'] ?? 0)
   if (declared > maxBytes) throw tooLarge()
   const whole = declared > 0 ? Buffer.allocUnsafeSlow(declared) : undefined
@@ -142,7 +151,7 @@ async function download(
 async function cutRange(
   response: IncomingMessage,
   { offset, length }: ByteRange,
-  attempt: Attempt,
+  attempt: RequestAttempt,
 ): Promise<Buffer> {
   const chunks: Buffer[] = []
   let done = 0
@@ -167,7 +176,7 @@ async function errorBody(response: IncomingMessage): Promise<Buffer> {
 }
 
 function failureOf(error: unknown, request: ClientRequest): Error {
-  if (error instanceof TooLarge) return error
+  if (error instanceof ObjectTooLarge) return error
   const { code = '' } = error as NodeJS.ErrnoException
   if ((request.socket as TLSSocket | null)?.authorizationError) {
     const advice = "check the endpoint, or name a private authority's file in NODE_EXTRA_CA_CERTS"

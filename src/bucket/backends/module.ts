@@ -7,9 +7,9 @@ import { within } from '../../base/loop/time.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { BucketBackend } from '../../types/index.js'
-import type { Backend, Call } from './backend.js'
-import type { Extent, PageVisitor } from './bucket.js'
-import { Refusal, TooLarge } from './retries.js'
+import type { Backend, BackendCall } from './backend.js'
+import type { PageVisitor, ReadExtent } from './bucket.js'
+import { ObjectTooLarge, Refusal } from './retries.js'
 
 const METHODS = ['put', 'get', 'list', 'delete'] as const
 /**
@@ -57,11 +57,11 @@ class ModuleBackend implements Backend {
     this.#backend = backend
   }
 
-  async put(key: string, body: Uint8Array, call: Call): Promise<void> {
+  async put(key: string, body: Uint8Array, call: BackendCall): Promise<void> {
     await invoke(call, body.length, () => this.#backend.put(key, body))
   }
 
-  async get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
+  async get(key: string, extent: ReadExtent, call: BackendCall): Promise<Buffer | undefined> {
     const range = typeof extent === 'number' ? undefined : extent
     const size = range?.length ?? assumedBytes(key)
     const bytes = await invoke(call, size, () => this.#backend.get(key, range && { ...range }))
@@ -72,12 +72,12 @@ class ModuleBackend implements Backend {
     if (range !== undefined && bytes.length > range.length) {
       throw new Refusal("the module's get() must resolve with only the bytes of its range")
     }
-    if (typeof extent === 'number' && bytes.length > extent) throw new TooLarge(extent)
+    if (typeof extent === 'number' && bytes.length > extent) throw new ObjectTooLarge(extent)
     // Copy the bytes, because the module may keep or reuse its memory.
     return Buffer.from(bytes)
   }
 
-  async list(prefix: string, call: Call, visit: PageVisitor): Promise<void> {
+  async list(prefix: string, call: BackendCall, visit: PageVisitor): Promise<void> {
     const backend = this.#backend
     const keysFrom = async (method: string, read: () => Promise<unknown>): Promise<string[]> => {
       const keys = await invoke(call, assumedBytes(prefix), read)
@@ -102,12 +102,16 @@ class ModuleBackend implements Backend {
     }
   }
 
-  async delete(key: string, call: Call): Promise<void> {
+  async delete(key: string, call: BackendCall): Promise<void> {
     await invoke(call, 0, () => this.#backend.delete(key))
   }
 }
 
-function invoke(call: Call, bytes: number, method: () => Promise<unknown>): Promise<unknown> {
+function invoke(
+  call: BackendCall,
+  bytes: number,
+  method: () => Promise<unknown>,
+): Promise<unknown> {
   return call.retry(async (attempt) => {
     attempt.allowFor(bytes)
     try {

@@ -4,11 +4,11 @@ import { bucketError } from '../../base/errors.js'
 import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { printable } from '../../base/printable.js'
 import type { BucketLocation } from '../location.js'
-import type { Backend, Call } from './backend.js'
-import type { Bucket, Extent, PageVisitor } from './bucket.js'
+import type { Backend, BackendCall } from './backend.js'
+import type { Bucket, PageVisitor, ReadExtent } from './bucket.js'
 import { FolderBackend } from './folder.js'
 import { loadModule } from './module.js'
-import { Refusal, TooLarge, withRetries } from './retries.js'
+import { ObjectTooLarge, Refusal, withRetries } from './retries.js'
 
 /** The limit on the keys of a listing that is held in memory as a whole. */
 const MAX_KEYS_BYTES = 1024 * 1024 * 1024
@@ -37,7 +37,7 @@ async function backendOf(location: BucketLocation, silenceMs: number): Promise<B
 function errorOf(error: unknown, label: string, action: string): Error {
   const problem = messageOf(error).replace(/\.$/, '')
   const message = printable(`Could not ${action} the bucket ${label}: ${problem}.`)
-  if (error instanceof TooLarge && action.startsWith('read '))
+  if (error instanceof ObjectTooLarge && action.startsWith('read '))
     return bucketError('missing', message)
   return error instanceof Refusal
     ? bucketError('refused', message)
@@ -79,7 +79,7 @@ class RetryingBucket implements Bucket {
     )
   }
 
-  get(key: string, extent: Extent, signal?: AbortSignal): Promise<Buffer | undefined> {
+  get(key: string, extent: ReadExtent, signal?: AbortSignal): Promise<Buffer | undefined> {
     return this.#run(`read '${key}' from`, signal, async (call) => {
       if (typeof extent === 'number') return this.#backend.get(checked(key), extent, call)
       const { offset, length } = extent
@@ -153,7 +153,7 @@ class RetryingBucket implements Bucket {
   async #run<T>(
     action: string,
     callerSignal: AbortSignal | undefined,
-    work: (call: Call) => Promise<T>,
+    work: (call: BackendCall) => Promise<T>,
   ): Promise<T> {
     const controller = new AbortController()
     const { signal } = controller
@@ -165,7 +165,7 @@ class RetryingBucket implements Bucket {
         source?.throwIfAborted()
         onAbort(source, abort)
       }
-      const call: Call = { signal, retry: (operation) => withRetries(operation, settings) }
+      const call: BackendCall = { signal, retry: (operation) => withRetries(operation, settings) }
       return await unlessAborted(work(call), signal)
     } catch (error) {
       callerSignal?.throwIfAborted()

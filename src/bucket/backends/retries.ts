@@ -12,7 +12,7 @@ import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../base
 export class Refusal extends Error {}
 
 /** An object or a response has more bytes than its reader accepts. */
-export class TooLarge extends Refusal {
+export class ObjectTooLarge extends Refusal {
   constructor(maxBytes: number) {
     super(
       `it has sent more than the ${maxBytes} bytes that were expected: check that nothing else writes there, and that the endpoint is right`,
@@ -20,7 +20,7 @@ export class TooLarge extends Refusal {
   }
 }
 
-export interface Attempt {
+export interface RequestAttempt {
   /** Aborted when the result is not needed any more. */
   readonly signal: AbortSignal
   readonly isFirst: boolean
@@ -30,7 +30,7 @@ export interface Attempt {
   allowFor(bytes: number): void
 }
 
-export type Operation<T> = (attempt: Attempt) => Promise<T>
+export type Operation<T> = (attempt: RequestAttempt) => Promise<T>
 
 export interface RetrySettings {
   readonly silenceMs: number

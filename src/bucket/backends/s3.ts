@@ -3,11 +3,11 @@ import { createHash } from 'node:crypto'
 import aws4 from 'aws4'
 import { dateNow, now, setImmediate } from '../../base/platform.js'
 import type { S3Location } from '../location.js'
-import type { Backend, Call } from './backend.js'
+import type { Backend, BackendCall } from './backend.js'
 import {
   type ByteRange,
-  type Extent,
   type PageVisitor,
+  type ReadExtent,
   type ServerTraits,
   SMALL_OBJECT_BYTES,
 } from './bucket.js'
@@ -58,7 +58,7 @@ interface S3Request<T> {
   readonly path: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Uint8Array
-  readonly extent?: Extent
+  readonly extent?: ReadExtent
   /** The IAM action that the request needs. */
   readonly permission: string
   /** Returns whether a response with an error status is a valid result. */
@@ -89,7 +89,7 @@ class S3Backend implements Backend {
     this.#client = new HttpClient(url)
   }
 
-  async put(key: string, body: Uint8Array, call: Call): Promise<void> {
+  async put(key: string, body: Uint8Array, call: BackendCall): Promise<void> {
     const headers = {
       'Content-Type': 'application/octet-stream',
       'Content-Length': String(body.length),
@@ -106,7 +106,7 @@ class S3Backend implements Backend {
     })
   }
 
-  get(key: string, extent: Extent, call: Call): Promise<Buffer | undefined> {
+  get(key: string, extent: ReadExtent, call: BackendCall): Promise<Buffer | undefined> {
     const range = typeof extent === 'number' ? undefined : extent
     return this.#send(call, {
       method: 'GET',
@@ -120,7 +120,12 @@ class S3Backend implements Backend {
     })
   }
 
-  async list(prefix: string, call: Call, visit: PageVisitor, pageKeys?: number): Promise<void> {
+  async list(
+    prefix: string,
+    call: BackendCall,
+    visit: PageVisitor,
+    pageKeys?: number,
+  ): Promise<void> {
     const whole = this.#location.prefix + prefix
     const query = `prefix=${escaped(whole)}${pageKeys ? `&max-keys=${pageKeys}` : ''}`
     const first = `${this.#root || '/'}?list-type=2&${query}`
@@ -153,7 +158,7 @@ class S3Backend implements Backend {
     }
   }
 
-  delete(key: string, call: Call): Promise<void> {
+  delete(key: string, call: BackendCall): Promise<void> {
     return this.#send(call, {
       method: 'DELETE',
       path: this.#pathOf(key),
@@ -184,7 +189,7 @@ class S3Backend implements Backend {
   }
 
   /** Sends a request with retries. Each attempt is signed again, because signatures and credentials expire. */
-  #send<T>(call: Call, request: S3Request<T>): Promise<T> {
+  #send<T>(call: BackendCall, request: S3Request<T>): Promise<T> {
     const { method, path, body, permission, extent = SMALL_OBJECT_BYTES } = request
     const { region, endpoint, isVirtual } = this.#location
     let forceRefresh = false

@@ -5,8 +5,8 @@ import { printable } from '../../base/printable.js'
 import type { Store } from '../../store.js'
 import { cut } from '../text.js'
 import { Entities } from './entities.js'
-import { Events } from './events.js'
-import type { View } from './view.js'
+import { EventList } from './events.js'
+import type { BrowserPage } from './view.js'
 
 export interface Screen {
   readonly rows: number
@@ -16,7 +16,7 @@ export interface Screen {
 }
 
 /** A key as node:readline returns it. */
-export interface Key {
+export interface Keypress {
   readonly name?: string | undefined
   readonly sequence?: string | undefined
   readonly ctrl?: boolean | undefined
@@ -36,7 +36,7 @@ const MOVES: Readonly<Record<string, number>> = {
 export class Browser {
   readonly #store: Store
   readonly #screen: Screen
-  readonly #views: View[] = []
+  readonly #views: BrowserPage[] = []
   /** The text of the filter line, while it is typed. */
   #typed: string | undefined
   #message = ''
@@ -46,8 +46,8 @@ export class Browser {
     this.#screen = screen
   }
 
-  get #view(): View {
-    return this.#views.at(-1) as View
+  get #view(): BrowserPage {
+    return this.#views.at(-1) as BrowserPage
   }
 
   async start(): Promise<void> {
@@ -73,7 +73,7 @@ export class Browser {
   }
 
   /** Handles a key press. Returns false if the user quits. */
-  async press(key: Key): Promise<boolean> {
+  async press(key: Keypress): Promise<boolean> {
     this.#message = ''
     try {
       if (this.#typed !== undefined) await this.#editFilter(key, this.#typed)
@@ -86,18 +86,18 @@ export class Browser {
     return true
   }
 
-  async #runKey({ name = '', sequence }: Key): Promise<void> {
+  async #runKey({ name = '', sequence }: Keypress): Promise<void> {
     const page = this.#screen.rows - 3
     const lines =
       name === 'pageup' ? -page : name === 'pagedown' || name === 'space' ? page : MOVES[name]
     if (lines !== undefined) await this.#view.move(lines)
     else if (name === 'return' || name === 'right') await this.#push(await this.#view.open())
     else if (name === 'escape' || name === 'left' || name === 'backspace') this.#pop()
-    else if (name === 'a') await this.#push(new Events(this.#store))
+    else if (name === 'a') await this.#push(new EventList(this.#store))
     else if (sequence === '/') this.#typed = this.#view.filter
   }
 
-  async #editFilter({ name, sequence = '', ctrl }: Key, text: string): Promise<void> {
+  async #editFilter({ name, sequence = '', ctrl }: Keypress, text: string): Promise<void> {
     if (name === 'escape') this.#typed = undefined
     else if (name === 'backspace') this.#typed = [...text].slice(0, -1).join('')
     else if (name !== 'return') this.#typed = ctrl ? text : text + sequence
@@ -109,10 +109,10 @@ export class Browser {
     }
   }
 
-  async #push(view: View | undefined): Promise<void> {
+  async #push(view: BrowserPage | undefined): Promise<void> {
     if (view === undefined) return
     this.#views.push(view)
-    if (!(view instanceof Events)) return view.move(0)
+    if (!(view instanceof EventList)) return view.move(0)
     await view.move(Number.POSITIVE_INFINITY)
     view
       .follow(() => this.#view === view && this.draw())

@@ -5,9 +5,9 @@ import { indented } from '../../features/transfer/json-text.js'
 import { writeLine } from '../../features/transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { wrap } from '../text.js'
-import type { View } from './view.js'
+import type { BrowserPage } from './view.js'
 
-export class Detail implements View {
+export class Detail implements BrowserPage {
   readonly title: string
   readonly help = ''
   readonly filter = undefined
@@ -33,7 +33,7 @@ export class Detail implements View {
 
   async open(): Promise<undefined> {}
 
-  async filtered(): Promise<View> {
+  async filtered(): Promise<BrowserPage> {
     return this
   }
 

@@ -1,14 +1,14 @@
 // The list view of a store's entities.
 import type { Store } from '../../store.js'
-import { Events } from './events.js'
-import { type Item, List } from './list.js'
-import type { View } from './view.js'
+import { EventList } from './events.js'
+import { List, type ListItem } from './list.js'
+import type { BrowserPage } from './view.js'
 
-interface Entity extends Item {
+interface Entity extends ListItem {
   readonly name: string
 }
 
-export class Entities extends List<Entity> implements View {
+export class Entities extends List<Entity> implements BrowserPage {
   readonly title: string
   readonly help = 'Enter: its events  a: all events  /: filter by prefix'
   readonly filter: string
@@ -36,14 +36,14 @@ export class Entities extends List<Entity> implements View {
     }))
   }
 
-  async open(): Promise<View | undefined> {
+  async open(): Promise<BrowserPage | undefined> {
     const { selected } = this
     return (
-      selected && new Events(this.#store, { entity: [{ exact: selected.name }] }, selected.name)
+      selected && new EventList(this.#store, { entity: [{ exact: selected.name }] }, selected.name)
     )
   }
 
-  async filtered(prefix: string): Promise<View> {
+  async filtered(prefix: string): Promise<BrowserPage> {
     return new Entities(this.#store, prefix)
   }
 

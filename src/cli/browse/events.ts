@@ -5,10 +5,10 @@ import { command, parseCommandLine } from '../command.js'
 import { EVENT_HEADINGS, rowOf } from '../events.js'
 import { FILTERS, filterOf } from '../filters.js'
 import { Detail } from './detail.js'
-import { type Item, List } from './list.js'
-import type { View } from './view.js'
+import { List, type ListItem } from './list.js'
+import type { BrowserPage } from './view.js'
 
-interface Row extends Item {
+interface Row extends ListItem {
   readonly position: number
 }
 
@@ -21,7 +21,7 @@ const FILTER_LINE = command({
   run: async () => undefined,
 })
 
-export class Events extends List<Row> implements View {
+export class EventList extends List<Row> implements BrowserPage {
   readonly title: string
   readonly help = 'Enter: the event in full  /: filter, like tetralog read'
   readonly filter: string
@@ -62,17 +62,17 @@ export class Events extends List<Row> implements View {
     }
   }
 
-  async open(): Promise<View | undefined> {
+  async open(): Promise<BrowserPage | undefined> {
     const event = this.selected && (await this.#store.event(this.selected.position))
     return event && new Detail(event as RecordedEvent)
   }
 
-  async filtered(text: string): Promise<View> {
+  async filtered(text: string): Promise<BrowserPage> {
     const { values } = parseCommandLine(FILTER_LINE, text.split(/\s+/).filter(Boolean))
     const { entity } = this.#match
     const match = { ...filterOf(values), ...(entity && { entity }) }
     const [only] = (entity ?? []) as readonly { readonly exact: string }[]
-    return new Events(this.#store, match, only?.exact, text)
+    return new EventList(this.#store, match, only?.exact, text)
   }
 
   close(): void {

@@ -5,11 +5,11 @@ import { aligned, type Cell } from '../table.js'
 /** The number of items that are loaded at a time. */
 const PAGE = 200
 
-export interface Item {
+export interface ListItem {
   readonly cells: readonly Cell[]
 }
 
-export abstract class List<T extends Item> {
+export abstract class List<T extends ListItem> {
   readonly #headings: readonly string[]
   #items: T[] = []
   #hasBefore = false

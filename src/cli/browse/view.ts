@@ -1,9 +1,9 @@
 // A page of the browser.
 
 /** Names of keys, as node:readline returns them. */
-export type Key = string
+export type KeyName = string
 
-export interface View {
+export interface BrowserPage {
   readonly title: string
   /** A hint about this view's own keys, for the status line. */
   readonly help: string
@@ -17,8 +17,8 @@ export interface View {
   /** Moves by a number of lines. An infinite number moves to the start or the end. */
   move(by: number): Promise<void>
   /** Returns the view of what is selected. */
-  open(): Promise<View | undefined>
+  open(): Promise<BrowserPage | undefined>
   /** Returns this view with another filter, or throws a UsageError. */
-  filtered(text: string): Promise<View>
+  filtered(text: string): Promise<BrowserPage>
   close(): void
 }

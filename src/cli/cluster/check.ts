@@ -34,13 +34,13 @@ const ID_BYTES = 16
  * How far a log has come. `events` includes hidden events. `forgettings` counts deletions and retention runs, under the name that the
  * journal stores it with.
  */
-export interface Extent {
+export interface LogExtent {
   readonly events: number
   readonly forgettings: number
 }
 
 /** The state of a node or backup. It is read before the journal, so that a running node cannot appear to be ahead of it. */
-export interface Copy extends Extent {
+export interface StoreCopy extends LogExtent {
   readonly store: string
   readonly appliedIndex: AppliedIndex
   /** The last entry that it is known to have applied. For a running node this can be later than the saved `appliedIndex`. */
@@ -64,7 +64,7 @@ export interface Fault {
  * - `elsewhere`: it follows another journal of the same store.
  * - `foreign`: it belongs to another store.
  */
-export type Verdict = 'fits' | 'ahead' | 'differs' | 'behind' | 'elsewhere' | 'foreign'
+export type CopyVerdict = 'fits' | 'ahead' | 'differs' | 'behind' | 'elsewhere' | 'foreign'
 
 export interface CheckResult {
   /** The numbers of the first and the last item; 0 if there are none. */
@@ -74,12 +74,12 @@ export interface CheckResult {
   readonly store: string | undefined
   readonly fault: Fault | undefined
   /** One for each copy. */
-  readonly verdicts: readonly Verdict[]
+  readonly verdicts: readonly CopyVerdict[]
 }
 
 export async function checkJournal(
   keyed: KeyedJournal,
-  copies: readonly Copy[],
+  copies: readonly StoreCopy[],
   signal: AbortSignal,
   onProgress: (progress: Progress) => void,
 ): Promise<CheckResult> {
@@ -132,16 +132,16 @@ class JournalScan {
   beginning: BootstrapEntry | undefined
   fault: Fault | undefined
   readonly #journal: KeyedJournal
-  readonly #copies: readonly Copy[]
+  readonly #copies: readonly StoreCopy[]
   #chain: Chain | undefined
   /** Whether the first parts of the current change are pruned, so that its checksum cannot be verified. */
   #isChangeIncomplete = false
   /** The log after the last change, if one was seen. */
-  #extent: Extent | undefined
+  #extent: LogExtent | undefined
   /** For each copy that differs from the journal, the first entry at which that showed. */
-  readonly #differences = new Map<Copy, number>()
+  readonly #differences = new Map<StoreCopy, number>()
 
-  constructor(journal: KeyedJournal, copies: readonly Copy[]) {
+  constructor(journal: KeyedJournal, copies: readonly StoreCopy[]) {
     this.#journal = journal
     this.#copies = copies
   }
@@ -214,11 +214,11 @@ class JournalScan {
     return { ...chainAt({ journal, n: n - 1, hash: chain, chain }), parts }
   }
 
-  #differ(copy: Copy, n: number): void {
+  #differ(copy: StoreCopy, n: number): void {
     if (!this.#differences.has(copy)) this.#differences.set(copy, n)
   }
 
-  verdictOf(copy: Copy): Verdict {
+  verdictOf(copy: StoreCopy): CopyVerdict {
     const { beginning } = this
     const { appliedIndex, events, forgettings } = copy
     if (beginning !== undefined && beginning.store !== copy.store) return 'foreign'
@@ -240,7 +240,7 @@ class JournalScan {
   }
 
   /** Returns a fault that only the copies reveal: a journal that was truncated or rewritten is consistent in itself. */
-  faultBy(copies: readonly Copy[], verdicts: readonly Verdict[]): Fault | undefined {
+  faultBy(copies: readonly StoreCopy[], verdicts: readonly CopyVerdict[]): Fault | undefined {
     const differing = copies.filter((_, nth) => verdicts[nth] === 'differs')
     if (differing.length > 0) {
       const item = Math.min(...differing.map((copy) => this.#differences.get(copy) as number))
@@ -260,11 +260,11 @@ class JournalScan {
   }
 }
 
-export const isSameExtent = (one: Extent, other: Extent): boolean =>
+export const isSameExtent = (one: LogExtent, other: LogExtent): boolean =>
   one.events === other.events && one.forgettings === other.forgettings
 
 /** Whether a copy's log contradicts a change: it ends within the change, which no log does, or with another last event. */
-function differs({ events, newest }: Copy, end: ChangeEnd): boolean {
+function differs({ events, newest }: StoreCopy, end: ChangeEnd): boolean {
   if (end.firstPosition < events && events < end.events) return true
   return end.link !== undefined && newest?.position === end.events - 1 && newest.link !== end.link
 }
@@ -285,7 +285,7 @@ function faultOf({ n }: JournalItem, { reason, item = n }: JournalError): Fault 
 }
 
 /** The log after a change, with the position of the change's first event, and the link of its last one if it has any. */
-interface ChangeEnd extends Extent {
+interface ChangeEnd extends LogExtent {
   readonly firstPosition: number
   readonly link: string | undefined
 }

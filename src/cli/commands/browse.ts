@@ -1,9 +1,9 @@
 import { on } from 'node:events'
 import { emitKeypressEvents } from 'node:readline'
-import { Browser, type Key, type Screen } from '../browse/browser.js'
+import { Browser, type Keypress, type Screen } from '../browse/browser.js'
 import { command, UsageError } from '../command.js'
 import { STORE, withReader } from '../stores.js'
-import type { Streams } from '../terminal.js'
+import type { StandardStreams } from '../terminal.js'
 import { pad } from '../text.js'
 
 const REVERSED = '\x1b[7m'
@@ -14,7 +14,7 @@ class FullScreen implements Screen {
   readonly #stdin: NodeJS.ReadStream
   readonly #stdout: NodeJS.WriteStream
 
-  constructor({ stdin, stdout }: Streams) {
+  constructor({ stdin, stdout }: StandardStreams) {
     this.#stdin = stdin
     this.#stdout = stdout
   }
@@ -69,7 +69,9 @@ quit.`,
       try {
         await browser.start()
         stdout.on('resize', redraw)
-        const keys = on(stdin, 'keypress', { signal: call.signal }) as AsyncIterable<[string, Key]>
+        const keys = on(stdin, 'keypress', { signal: call.signal }) as AsyncIterable<
+          [string, Keypress]
+        >
         for await (const [, key] of keys) {
           if ((key.ctrl && key.name === 'c') || !(await browser.press(key))) break
         }

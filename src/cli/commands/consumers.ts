@@ -2,7 +2,14 @@ import { TetralogError } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import type { Store } from '../../store.js'
 import type { ConsumerInfo } from '../../types/index.js'
-import { type Call, command, type Options, OUTPUT, UsageError, type Values } from '../command.js'
+import {
+  command,
+  type Invocation,
+  type Options,
+  type OptionValues,
+  OUTPUT,
+  UsageError,
+} from '../command.js'
 import { detailsOf, hexFilters, timeUntil, workerCount } from '../consumer-text.js'
 import { STORE, withReader, withWriter } from '../stores.js'
 import { type Cell, Table, writeList } from '../table.js'
@@ -74,7 +81,7 @@ The JSON output has one line per item:
 async function change(
   { consumers }: Store,
   name: string,
-  values: Values<typeof CHANGES>,
+  values: OptionValues<typeof CHANGES>,
 ): Promise<void> {
   const { retry, skip, reset } = values
   const notParked = (key: string) =>
@@ -156,7 +163,7 @@ function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
   }
 }
 
-async function show(store: Store, name: string, { terminal }: Call<Options>): Promise<void> {
+async function show(store: Store, name: string, { terminal }: Invocation<Options>): Promise<void> {
   // The JSON output has only the dead letters. For an unknown name, `parked()` below throws and suggests a similar one.
   const consumer = terminal.isTable ? await store.consumers.get(name) : undefined
   if (consumer !== undefined) {

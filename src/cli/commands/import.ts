@@ -53,10 +53,10 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
     if (values.from !== undefined) {
       if (args.length > 1 || values.format !== undefined)
         throw new UsageError('--from takes neither files nor --format')
-      const { Source } = await import('../kurrent/source.js')
+      const { KurrentSource } = await import('../kurrent/source.js')
       const { KurrentImport } = await import('../kurrent/import.js')
       const skipsRefused = values['skip-refused'] === true
-      const source = new Source(values.from, signal)
+      const source = new KurrentSource(values.from, signal)
       await withWriter(call, values.create === true, async (store) => {
         const copy = new KurrentImport(store, source, terminal, { signal, skipsRefused })
         await copy.catchUp()

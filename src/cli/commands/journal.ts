@@ -5,7 +5,7 @@ import { JOURNAL_TIMEOUT_MS } from '../../cluster/options.js'
 import { leaveCluster, restoreJournal } from '../../open/node.js'
 import { isServerUrl } from '../../rpc/address.js'
 import { runningNode, savedIndexOf } from '../cluster/status.js'
-import { type Call, command, DAMAGED, type Options, OUTPUT, UsageError } from '../command.js'
+import { command, DAMAGED, type Invocation, type Options, OUTPUT, UsageError } from '../command.js'
 import { check, withJournal } from '../journal-check.js'
 import { JOURNAL, journalWords, unusedNameProblem } from '../journals.js'
 import { readKeys } from '../keys.js'
@@ -22,7 +22,7 @@ const OPTIONS = {
   ...STORE,
 } as const satisfies Options
 
-type JournalCall = Call<typeof OPTIONS>
+type JournalCall = Invocation<typeof OPTIONS>
 
 export const journal = command({
   summary: "check a cluster's journal, begin a new one, or leave it",

@@ -1,7 +1,7 @@
 // The commands that list names with their event counts. They differ only in what they list.
 import type { Store } from '../../store.js'
 import type { NameOptions } from '../../types/index.js'
-import { type Command, command, OUTPUT } from '../command.js'
+import { type CliCommand, command, OUTPUT } from '../command.js'
 import { countOf } from '../filters.js'
 import { STORE, withReader } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
@@ -16,7 +16,7 @@ interface NameListing<T> {
   cells(item: T): readonly Cell[]
 }
 
-function nameCommand<T>(list: NameListing<T>): Command {
+function nameCommand<T>(list: NameListing<T>): CliCommand {
   const { names, headings, examples, notes } = list
   return command({
     summary: `list the ${names} of a store, with their event counts`,

@@ -1,13 +1,13 @@
 import { trustedHead } from '../../base/integrity.js'
 import { parseCount } from '../../base/signed-formats.js'
 import type { Store } from '../../store.js'
-import { type Call, command, UsageError } from '../command.js'
+import { command, type Invocation, UsageError } from '../command.js'
 import { readSince, SIGNER, SINCE } from '../keys.js'
 import { STORE, withSigner } from '../stores.js'
 
 const OPTIONS = { ...STORE, ...SIGNER }
 
-async function print(call: Call<typeof OPTIONS>, make: (store: Store) => Promise<string>) {
+async function print(call: Invocation<typeof OPTIONS>, make: (store: Store) => Promise<string>) {
   call.terminal.stopWhenOutputCloses()
   // The text ends with a line break, and `line()` adds one.
   await call.terminal.line((await withSigner(call, make)).slice(0, -1))

@@ -14,13 +14,13 @@ import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
 import { bucketOf, UPLOADS, uploadsOf, withBucketFlags } from '../buckets.js'
 import {
   byteCount,
-  type Call,
   command,
   FAILED,
+  type Invocation,
   type Options,
+  type OptionValues,
   OUTPUT,
   UsageError,
-  type Values,
   variable,
   wholeNumber,
 } from '../command.js'
@@ -221,7 +221,7 @@ token has that permission anyway.`,
   },
 })
 
-type ServeCall = Call<typeof OPTIONS>
+type ServeCall = Invocation<typeof OPTIONS>
 
 const WRITER_OPTIONS = [
   'create',
@@ -398,7 +398,7 @@ function explain(directory: string, error: unknown, hasJournal: boolean): never 
 }
 
 /** Validates the server's options first, so that a mistake does not leave a new, empty store behind. */
-function serveSettingsOf(values: Values<typeof OPTIONS>): ServeSettings {
+function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
   const { host, port, tokens, schemas, name, insecure, 'allow-origin': origins } = values
   const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
   const {

@@ -8,7 +8,7 @@ import { bucketSettings } from '../../open/bucket/options.js'
 import { contextOf, type Store } from '../../store.js'
 import type { Damage, LostEvents, VerifyReport } from '../../types/index.js'
 import { bucketOf, withBucketFlags } from '../buckets.js'
-import { type Call, command, DAMAGED, OUTPUT } from '../command.js'
+import { command, DAMAGED, type Invocation, OUTPUT } from '../command.js'
 import { causeOf, integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
@@ -71,7 +71,7 @@ has).`,
 })
 
 /** Tries a restore if --bucket is passed, or if TETRALOG_BUCKET names the prefix to which this directory uploads. */
-async function checkBucket({ values, signal, terminal }: Call<typeof STORE>, store: Store) {
+async function checkBucket({ values, signal, terminal }: Invocation<typeof STORE>, store: Store) {
   const [context, given] = [contextOf(store, 'verify'), bucketOf(values)]
   if (given === undefined || context.path === undefined) return undefined
   const { location } = bucketSettings(given, 'options.bucket')

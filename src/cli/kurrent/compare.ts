@@ -2,12 +2,12 @@
 import { NIL_UUID } from '../../log/codec/uuid.js'
 import { createdNs } from '../../server/kurrent/events.js'
 import { END, textOf } from '../../server/kurrent/messages/shared.js'
-import { StreamState } from '../../server/kurrent/stream-state.js'
+import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { counted } from '../terminal.js'
 import { createdNsOf, derivedId } from './copy.js'
-import { type Source, SourceError, unlessRefused } from './source.js'
+import { type KurrentSource, SourceError, unlessRefused } from './source.js'
 
 /** Two clocks may disagree on whether an event has reached `$maxAge`. */
 const CLOCK_TOLERANCE_NS = 60_000_000_000n
@@ -20,7 +20,7 @@ export interface StreamCheck {
 
 export interface Comparison extends StreamCheck {
   /** The stream's state in the store, read before the source was. */
-  readonly state: StreamState
+  readonly state: KurrentStreamState
   /** The last revision at the source, even if that event is hidden or scavenged; -1 if it names none. */
   readonly last: number
   /** Empty if both agree, and undefined if the source has refused the read. */
@@ -29,10 +29,10 @@ export interface Comparison extends StreamCheck {
 
 export async function compare(
   store: Store,
-  source: Source,
+  source: KurrentSource,
   check: StreamCheck,
 ): Promise<Comparison> {
-  const state = await StreamState.of(store, check.stream)
+  const state = await KurrentStreamState.of(store, check.stream)
   const found = await differencesOf(store, source, check, state).catch((error: unknown) => {
     if (!(error instanceof SourceError && error.exception === 'stream-deleted'))
       return unlessRefused(error)
@@ -43,9 +43,9 @@ export async function compare(
 
 async function differencesOf(
   store: Store,
-  source: Source,
+  source: KurrentSource,
   { stream, isWhole }: StreamCheck,
-  state: StreamState,
+  state: KurrentStreamState,
 ): Promise<Pick<Comparison, 'last' | 'differences'>> {
   const from = isWhole ? 0 : Math.max(state.last, 0)
   const unequal = new Tally(state.oldestNs)
@@ -90,7 +90,7 @@ async function differencesOf(
 async function* shownIn(
   store: Store,
   stream: string,
-  state: StreamState,
+  state: KurrentStreamState,
   from: number,
 ): AsyncGenerator<RecordedEvent, undefined> {
   if (!state.exists) return

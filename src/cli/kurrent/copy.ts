@@ -18,7 +18,7 @@ const MAX_TYPE_BYTES = 256
 /** A prefix of this many characters, followed by a UUID, always fits into a type. */
 const KEPT_CHARACTERS = 64
 
-export interface Copy {
+export interface CopiedEvent {
   event: NewEvent
   /** The name of its stream at the source. */
   readonly stream: string
@@ -53,7 +53,10 @@ export function createdNsOf(record: EventRecord): bigint | undefined {
   return ticks === undefined ? undefined : BigInt(ticks) * NS_PER_TICK
 }
 
-export function copyOf(record: EventRecord, onRenamed: (from: string, to: string) => void): Copy {
+export function copyOf(
+  record: EventRecord,
+  onRenamed: (from: string, to: string) => void,
+): CopiedEvent {
   const { stream = '', revision = 0 } = record
   const entity = entityOf(stream)
   const converted = newEventOf(entity, record)

@@ -36,7 +36,7 @@ const LOSSES: readonly Kind[] = ['duplicates', 'refused']
 const POLICY_STREAMS = ['$policies', '$authorization-policy-settings']
 const CATEGORY_PROJECTIONS = ['$by_category', '$stream_by_category']
 
-export class Findings {
+export class ImportFindings {
   readonly #names = new Map<Kind, Set<string>>()
 
   add(kind: Kind, name: string): void {

@@ -11,7 +11,7 @@ import {
   type Position,
   textOf,
 } from '../../server/kurrent/messages/shared.js'
-import type { ReadOptions } from '../../server/kurrent/messages/streams.js'
+import type { KurrentReadOptions } from '../../server/kurrent/messages/streams.js'
 import { limitsIn } from '../../server/kurrent/metadata.js'
 import {
   baseOf,
@@ -20,15 +20,15 @@ import {
   metastreamOf,
   quoted,
 } from '../../server/kurrent/names.js'
-import { StreamState } from '../../server/kurrent/stream-state.js'
+import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { EntityInfo } from '../../types/index.js'
 import { counted, type Terminal } from '../terminal.js'
 import { type Comparison, compare, type StreamCheck } from './compare.js'
 import { isSubstitute } from './copy.js'
-import { Findings } from './findings.js'
+import { ImportFindings } from './findings.js'
 import { DIFFERING } from './scavenge.js'
-import { callForEach, type Source, SourceError, unlessRefused } from './source.js'
+import { callForEach, type KurrentSource, SourceError, unlessRefused } from './source.js'
 import { Target, type TargetOptions } from './target.js'
 
 const CHECKPOINT = 'kurrent-import'
@@ -45,11 +45,11 @@ interface Checkpoint extends Position {
 
 export class KurrentImport {
   readonly #store: Store
-  readonly #source: Source
+  readonly #source: KurrentSource
   readonly #target: Target
   readonly #terminal: Terminal
   readonly #signal: AbortSignal
-  readonly #findings = new Findings()
+  readonly #findings = new ImportFindings()
   /** A line for each stream that differs from the source. */
   readonly #differing: string[] = []
   #compared = 0
@@ -58,7 +58,7 @@ export class KurrentImport {
 
   constructor(
     store: Store,
-    source: Source,
+    source: KurrentSource,
     terminal: Terminal,
     options: Omit<TargetOptions, 'findings'>,
   ) {
@@ -123,7 +123,7 @@ export class KurrentImport {
     return undefined
   }
 
-  async #copy(how: ReadOptions, end = Number.POSITIVE_INFINITY): Promise<void> {
+  async #copy(how: KurrentReadOptions, end = Number.POSITIVE_INFINITY): Promise<void> {
     const position = this.#checkpoint
     for await (const records of this.#source.read({
       ...how,
@@ -217,7 +217,7 @@ export class KurrentImport {
   }
 
   async #hasChanged({ stream, state }: Comparison): Promise<boolean> {
-    const { last, metaVersion } = await StreamState.of(this.#store, stream)
+    const { last, metaVersion } = await KurrentStreamState.of(this.#store, stream)
     return last !== state.last || metaVersion !== state.metaVersion
   }
 

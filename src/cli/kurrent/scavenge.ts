@@ -6,7 +6,7 @@ import {
   isStreamName,
   METASTREAM_PREFIX,
 } from '../../server/kurrent/names.js'
-import { StreamState } from '../../server/kurrent/stream-state.js'
+import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { Filter } from '../../types/index.js'
 
@@ -49,7 +49,7 @@ export async function deleteHidden(
       .filter((stream) => !isReserved(stream) && !isMetastream(stream))
     const whole: { exact: string }[] = []
     const byIds: Filter[] = []
-    for (const [stream, state] of await StreamState.ofEach(store, streams)) {
+    for (const [stream, state] of await KurrentStreamState.ofEach(store, streams)) {
       signal.throwIfAborted()
       const hidden = await hiddenIn(store, stream, state, head)
       if (hidden === 'none') continue
@@ -69,7 +69,7 @@ export async function deleteHidden(
 async function hiddenIn(
   store: Store,
   stream: string,
-  state: StreamState,
+  state: KurrentStreamState,
   head: number,
 ): Promise<HiddenEvents> {
   if (state.version < 0) return 'none'

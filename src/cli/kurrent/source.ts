@@ -15,7 +15,7 @@ import { GrpcError, STATUS } from '../../server/grpc/status.js'
 import { InfoResponse, ListRequest } from '../../server/kurrent/messages/groups.js'
 import { END, type EventRecord } from '../../server/kurrent/messages/shared.js'
 import {
-  type ReadOptions,
+  type KurrentReadOptions,
   ReadRequest,
   ReadResponse,
 } from '../../server/kurrent/messages/streams.js'
@@ -83,7 +83,7 @@ export async function callForEach<T, R>(
   return results
 }
 
-const readRequest = (options: ReadOptions): Buffer =>
+const readRequest = (options: KurrentReadOptions): Buffer =>
   ReadRequest.frame({ options: { ...options, noFilter: true, uuids: { text: true } } }).take()
 
 interface Node {
@@ -91,7 +91,7 @@ interface Node {
   readonly isLeader: boolean
 }
 
-export class Source {
+export class KurrentSource {
   readonly #scheme: string
   readonly #hosts: readonly string[]
   readonly #needsLeader: boolean
@@ -138,14 +138,14 @@ export class Source {
   }
 
   /** Reads or subscribes to $all, and yields the events in batches as they arrive. */
-  async *read(options: ReadOptions): AsyncGenerator<EventRecord[], void> {
+  async *read(options: KurrentReadOptions): AsyncGenerator<EventRecord[], void> {
     for await (const responses of this.#call(READ, readRequest(options), ReadResponse.decode)) {
       const events = responses.flatMap(({ event }) => event?.event ?? [])
       if (events.length > 0) yield events
     }
   }
 
-  async readOne(options: ReadOptions): Promise<EventRecord | undefined> {
+  async readOne(options: KurrentReadOptions): Promise<EventRecord | undefined> {
     let found: EventRecord | undefined
     for await (const [event] of this.read({ ...options, count: 1 })) found ??= event
     return found

@@ -7,9 +7,9 @@ import { type EventRecord, textOf } from '../../server/kurrent/messages/shared.j
 import { isMetastream, quoted } from '../../server/kurrent/names.js'
 import type { Store } from '../../store.js'
 import type { NewEvent } from '../../types/index.js'
-import { type Copy, copyOf, derivedId } from './copy.js'
-import type { Findings } from './findings.js'
-import { callForEach, type Source } from './source.js'
+import { type CopiedEvent, copyOf, derivedId } from './copy.js'
+import type { ImportFindings } from './findings.js'
+import { callForEach, type KurrentSource } from './source.js'
 
 const MAX_APPEND_EVENTS = 8192
 /** A gap costs an event for each revision, so a wrong number must not fill the disk. */
@@ -29,7 +29,7 @@ interface StreamEnd {
 }
 
 /** A stream, and the revision before which events are missing. */
-type StreamPoint = Pick<Copy, 'stream'> & {
+type StreamPoint = Pick<CopiedEvent, 'stream'> & {
   readonly event: Pick<NewEvent, 'entity' | 'clock'>
   readonly revision: number
 }
@@ -45,7 +45,7 @@ const placeholder = (
 })
 
 export interface TargetOptions {
-  readonly findings: Findings
+  readonly findings: ImportFindings
   /**
    * Whether to skip an event that cannot be stored, which leaves a gap at its revision. Otherwise such an event ends the
    * import.
@@ -57,13 +57,13 @@ export interface TargetOptions {
 export class Target {
   readonly counts = { events: 0, skipped: 0, gaps: 0 }
   readonly #store: Store
-  readonly #source: Source
+  readonly #source: KurrentSource
   readonly #options: TargetOptions
   readonly #ends = new Map<string, StreamEnd>()
-  #waiting: Copy[] = []
+  #waiting: CopiedEvent[] = []
   #hasPlaceholders = false
 
-  constructor(store: Store, source: Source, options: TargetOptions) {
+  constructor(store: Store, source: KurrentSource, options: TargetOptions) {
     this.#store = store
     this.#source = source
     this.#options = options
@@ -106,7 +106,7 @@ export class Target {
     if (this.#hasPlaceholders) await this.deleteGaps()
   }
 
-  #copyOf(record: EventRecord): Copy {
+  #copyOf(record: EventRecord): CopiedEvent {
     return copyOf(record, (from, to) =>
       this.#options.findings.add('renamed', `${quoted(from)} by ${quoted(to)}`),
     )
@@ -146,7 +146,7 @@ export class Target {
     this.#options.findings.add('recovered', stream)
   }
 
-  async #put(copy: Copy): Promise<void> {
+  async #put(copy: CopiedEvent): Promise<void> {
     const end = this.#endOf(copy.event.entity)
     const { revision = end.next } = copy
     if (end.isTombstoned || revision < end.next) {
@@ -197,7 +197,10 @@ export class Target {
     )
   }
 
-  async #hasOtherEventAt({ event: { entity, id } }: Copy, revision: number): Promise<boolean> {
+  async #hasOtherEventAt(
+    { event: { entity, id } }: CopiedEvent,
+    revision: number,
+  ): Promise<boolean> {
     if (revision > this.#endOf(entity).stored) await this.#flush()
     const stored = await this.#store.stream(entity, { from: revision, limit: 1 }).first()
     if (stored?.version !== revision || id === NIL_UUID) return false
@@ -208,7 +211,7 @@ export class Target {
    * An old log may have two events at one revision, of which its stream shows only the first. The hidden one can be left out,
    * but leaving out the visible one would lose data, so that is refused.
    */
-  async #leaveOutDuplicate(copy: Copy, revision: number): Promise<void> {
+  async #leaveOutDuplicate(copy: CopiedEvent, revision: number): Promise<void> {
     const { stream, event } = copy
     const shown = await this.#source.newestUpTo(stream, revision)
     if (textOf(shown?.id) !== event.id)
@@ -219,7 +222,7 @@ export class Target {
     )
   }
 
-  #refuse({ stream, revision }: Pick<Copy, 'stream' | 'revision'>, problem: string): void {
+  #refuse({ stream, revision }: Pick<CopiedEvent, 'stream' | 'revision'>, problem: string): void {
     const { skipsRefused, findings } = this.#options
     if (skipsRefused) findings.add('refused', `${revision}@${stream}`)
     else
@@ -228,7 +231,7 @@ export class Target {
       )
   }
 
-  async #add(copy: Copy): Promise<void> {
+  async #add(copy: CopiedEvent): Promise<void> {
     if (this.#waiting.push(copy) === MAX_APPEND_EVENTS) await this.#flush()
   }
 
@@ -242,7 +245,7 @@ export class Target {
     const repeated = copies.filter(
       ({ event }) => seen.size === seen.add(event.id + event.entity).size,
     )
-    for (let taken: Copy[] | undefined = repeated; taken !== undefined; ) {
+    for (let taken: CopiedEvent[] | undefined = repeated; taken !== undefined; ) {
       for (const copy of taken) {
         copy.event = { ...copy.event, id: derivedId(copy.event.id, copy.revision) }
         this.#options.findings.add('ids', `${copy.revision}@${copy.stream}`)
@@ -255,7 +258,7 @@ export class Target {
    * Appends all events or none. If it stored none, it returns those that need new ids (possibly none), and must be called
    * again.
    */
-  async #append(copies: Copy[]): Promise<Copy[] | undefined> {
+  async #append(copies: CopiedEvent[]): Promise<CopiedEvent[] | undefined> {
     const events = copies.map(({ event }) => event)
     const expect = Object.fromEntries(
       events.map(({ entity }) => [entity, this.#endOf(entity).stored]),
@@ -289,4 +292,5 @@ export class Target {
   }
 }
 
-const hasRevision = (copy: Copy): copy is Copy & StreamPoint => copy.revision !== undefined
+const hasRevision = (copy: CopiedEvent): copy is CopiedEvent & StreamPoint =>
+  copy.revision !== undefined

@@ -2,9 +2,9 @@
 // and copies whose consumer will not see the erasure's event.
 
 import type { StoreContext } from '../../log/context.js'
+import { allSubjectPaths, namedSubject } from '../../log/personal/read/subjects.js'
 import { readEvents } from '../../log/read/by-position.js'
 import { LogQuery } from '../../log/read/query.js'
-import { allSubjectPaths, namedSubject } from '../../log/read/subjects.js'
 import type { Receipt, RecordedEvent } from '../../types/index.js'
 import { isProtected } from './encrypted-errors.js'
 import { ERASED } from './state/erasure.js'

@@ -7,10 +7,10 @@
 
 import { createHmac } from 'node:crypto'
 import { within } from '../../base/loop/time.js'
-import { opened, sealed } from '../../log/codec/cipher.js'
-import type { DataKey, DataKeys, ErrorKey } from '../../log/codec/envelope.js'
+import { decryptBytes, encryptBytes } from '../../log/personal/codec/cipher.js'
+import type { DataKey, DataKeys, ErrorKey } from '../../log/personal/codec/envelope.js'
+import { bothUses, type HandlerAttempt } from '../../log/personal/read/key-use.js'
 import { keyOfEvent } from '../../log/read/event.js'
-import { type Attempt, bothUses } from '../../log/read/key-use.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 /**
@@ -46,13 +46,13 @@ export const isProtected = (saved: string): boolean =>
 function encrypted(key: Uint8Array, own: DataKey | undefined, message: string): string {
   const subject = Buffer.from(own?.subject ?? '')
   const text = Buffer.from(message).subarray(0, MAX_BYTES - subject.length)
-  const parts = [subject, sealed(key, ASSOCIATED, text)]
+  const parts = [subject, encryptBytes(key, ASSOCIATED, text)]
   return [ENCRYPTED, ...parts.map((bytes) => bytes.toString('base64'))].join(' ')
 }
 
 /** Returns the form in which a store with encryption saves the error message of an attempt. It never rejects. */
 export async function savedMessage(
-  { keys, erasedUpTo, use }: Pick<Attempt, 'keys' | 'erasedUpTo' | 'use'>,
+  { keys, erasedUpTo, use }: Pick<HandlerAttempt, 'keys' | 'erasedUpTo' | 'use'>,
   event: RecordedEvent | undefined,
   message: string,
 ): Promise<string> {
@@ -99,5 +99,5 @@ async function decrypted(keys: DataKeys, saved: string): Promise<string | undefi
   ])
   if (errorKey === undefined || own?.isErased) return ERASED
   const key = errorKey ? messageKey(errorKey, own) : own?.bytes
-  return key && opened(key, ASSOCIATED, Buffer.from(bytes, 'base64'))?.toString()
+  return key && decryptBytes(key, ASSOCIATED, Buffer.from(bytes, 'base64'))?.toString()
 }

@@ -8,7 +8,7 @@ import { readHead } from '../../log/read/single-events.js'
 import type { ConsumerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
-import { type Progress, progressOf } from './progress.js'
+import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
 import { type ConsumerRecord, decodeConsumer } from './state/records.js'
 import { ConsumerState } from './state/state.js'
@@ -20,7 +20,7 @@ async function savedProgress(
   context: ConsumerContext,
   name: string,
   record: ConsumerRecord,
-): Promise<Progress> {
+): Promise<OwnerProgress> {
   const state = ConsumerState.ofStopped(context, name, record, async () => {})
   if (record.waiting === undefined) await state.waiting.restore()
   const position = positionOf(record.after)

@@ -48,13 +48,13 @@ export type Order = NonNullable<ConsumerOptions['order']>
 type Listener = (failure: Failure) => void
 
 /** The options that decide which events a consumer gets, and when. All its workers must agree on them. */
-export interface Selection {
+export interface EventSelection {
   readonly filters: readonly CheckedFilter[]
   readonly order: Order
   readonly due?: CheckedDue | undefined
 }
 
-export interface CheckedConsumerOptions extends Pick<Selection, 'order' | 'due'> {
+export interface CheckedConsumerOptions extends Pick<EventSelection, 'order' | 'due'> {
   readonly start: FollowStart | 'now'
   readonly concurrency: number
   readonly distribute: boolean
@@ -120,7 +120,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
   }
 }
 
-export function orderingOf(given: Fields<'order' | 'due'>): Pick<Selection, 'order' | 'due'> {
+export function orderingOf(given: Fields<'order' | 'due'>): Pick<EventSelection, 'order' | 'due'> {
   const due = checkDue(given.due)
   const { order: wanted = due ? 'none' : 'entity' } = given
   const order = oneOf(wanted, 'options.order', ['entity', 'scope', 'log', 'none'])

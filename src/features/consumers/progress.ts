@@ -5,7 +5,7 @@ import type { WorkerInfo } from '../../types/index.js'
 import type { WaitingSummary } from './state/records.js'
 
 /** What an owner reports to the writer. Owners of earlier releases omit the optional fields. */
-export interface Progress {
+export interface OwnerProgress {
   readonly position: number
   /** Every event up to this position is done, parked, or counted in `overdue`. */
   readonly done: number
@@ -24,7 +24,7 @@ export interface Progress {
   readonly workers?: readonly WorkerInfo[] | undefined
 }
 
-interface ProgressInputs extends Pick<Progress, 'position' | 'missed' | 'paused' | 'workers'> {
+interface ProgressInputs extends Pick<OwnerProgress, 'position' | 'missed' | 'paused' | 'workers'> {
   readonly waiting: WaitingSummary
   /** How many keys in the window have been delivered to a handler. */
   readonly started: number
@@ -36,7 +36,7 @@ export async function progressOf(
   timers: DueQueue,
   now: number,
   { waiting, started, unstarted, ...rest }: ProgressInputs,
-): Promise<Progress> {
+): Promise<OwnerProgress> {
   const { parked, first = Infinity, newest, wait } = waiting
   const { error, errorSummary } = newest ?? {}
   const unfinished = waiting.unfinished + started

@@ -5,10 +5,10 @@ import type { StoreContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { mayOverlap } from '../../log/read/patterns.js'
 import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
-import type { Selection } from './options.js'
+import type { EventSelection } from './options.js'
 import { listRecords, nullIfLost } from './state/records.js'
 
-type TimedSelection = Pick<Selection, 'filters' | 'due'>
+type TimedSelection = Pick<EventSelection, 'filters' | 'due'>
 
 /** For a consumer that is starting, warns about each retention rule that can expire an event before it is due. */
 export async function warnOfRules(

@@ -22,14 +22,14 @@ import {
   readFields,
 } from '../../base/validate/options.js'
 import { matchFilters } from '../../log/append/conditions.js'
-import { refusePlaintext } from '../../log/append/personal-admission.js'
 import type { Slot } from '../../log/call-order.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
-import { refuseMissed } from '../../log/read/encrypted-fields.js'
+import { refusePlaintext } from '../../log/personal/append/admission.js'
+import { refuseMissed } from '../../log/personal/read/encrypted-fields.js'
+import type { MixedField } from '../../log/personal/read/mixed-fields.js'
 import { type CheckedFilter, checkStrings, checkTagList } from '../../log/read/filter.js'
 import { refuseRoundedNumbers } from '../../log/read/json-match.js'
-import type { MixedField } from '../../log/read/mixed-fields.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
@@ -181,7 +181,7 @@ async function hide(
     if (archive === undefined) return await run(async (slot) => remove(await positionOf(slot)))
     // Archiving may take long, so later calls proceed meanwhile. The fixed position ensures that exactly the archived
     // events are hidden.
-    const refuseOtherLog = session.guardLog()
+    const refuseOtherLog = session.pinLog()
     const asOf = await order.run(positionOf, { signal })
     await refuseExisting(archive)
     const resolved = await resolve(asOf)

@@ -9,7 +9,7 @@ import type { Time } from '../../base/loop/time.js'
 import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { boolean, readFields } from '../../base/validate/options.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -43,7 +43,7 @@ const RULES_LOST =
 const inUse = new WeakMap<Session, RetentionRules>()
 
 /** Protects the events that projections and snapshots still need from expiring. */
-export interface ExpiryGuard {
+export interface Expirer {
   /** Expires the events that a rule has found, except those that are still needed. Returns how many expired. */
   hide(rule: string, expiry: NativeExpiry): Promise<number>
 }
@@ -115,7 +115,7 @@ export class RetentionRules {
   readonly #session: Session
   readonly #info: StoreInfo
   readonly #records: RuleRecords
-  readonly #guard: ExpiryGuard
+  readonly #expirer: Expirer
   readonly #task: Task
   /**
    * Counts changes to the rules. Expiry cannot be undone, so a rule that was read before a change must not run after
@@ -131,13 +131,11 @@ export class RetentionRules {
   readonly #failing = new Map<string, TaskStatus>()
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
-  #hasWarnedOfLost = false
-  #hasWarnedOfVault = false
 
-  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, guard: ExpiryGuard) {
+  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, expirer: Expirer) {
     this.#session = session
     this.#info = info
-    this.#guard = guard
+    this.#expirer = expirer
     this.#records = ruleRecords(session, state)
     this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
@@ -308,7 +306,7 @@ export class RetentionRules {
         const found = await expiry.search()
         if (found && (await spareVault(this.#session, expiry))) this.#warnOfVault(rule)
         if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
-        const hidden = found === null ? 0 : await this.#guard.hide(rule.name, expiry)
+        const hidden = found === null ? 0 : await this.#expirer.hide(rule.name, expiry)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
         if (isOutdated?.() === false) await this.#pause()
@@ -328,8 +326,7 @@ export class RetentionRules {
   }
 
   #warnOfVault({ name }: CheckedRule): void {
-    if (this.#hasWarnedOfVault) return
-    this.#hasWarnedOfVault = true
+    if (!isFirstWarningOf(this, 'vault')) return
     warn(
       'TETRALOG_RETENTION_WAITS',
       `The retention rule '${name}' matches the keys or erasures of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.`,
@@ -338,8 +335,7 @@ export class RetentionRules {
 
   /** Warns once that rules may be lost, because most programs never list them and would not notice. */
   #warnOfLostRules(): void {
-    if (this.#task.isStopped || this.#hasWarnedOfLost) return
-    this.#hasWarnedOfLost = true
+    if (this.#task.isStopped || !isFirstWarningOf(this, 'lost rules')) return
     warn('TETRALOG_STATE_LOST', RULES_LOST)
   }
 

@@ -2,9 +2,9 @@
 // let erased subjects get new keys.
 
 import { KEY_BYTES } from '../../base/secrets.js'
-import { NONCE_BYTES, TAG_BYTES } from '../../log/codec/cipher.js'
-import { MASTER_KEYS } from '../../log/codec/envelope.js'
-import { ERASED, KEY, VAULT_TAG } from '../../log/codec/vault-facts.js'
+import { NONCE_BYTES, TAG_BYTES } from '../../log/personal/codec/cipher.js'
+import { MASTER_KEYS } from '../../log/personal/codec/envelope.js'
+import { ERASED, KEY, VAULT_TAG } from '../../log/personal/codec/vault-facts.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'

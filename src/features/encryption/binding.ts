@@ -8,8 +8,8 @@
 import { isUnknownCall } from '../../base/error-data.js'
 import { isWriterUnavailable, keyError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { isVaultError } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
+import { isVaultError } from '../../log/personal/codec/envelope.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
@@ -37,7 +37,7 @@ export class VaultBinding {
    * Functions that throw if either log was replaced since the verification, as by a restore. Undefined until the vault
    * is verified.
    */
-  #guards: (() => void)[] | undefined
+  #logChecks: (() => void)[] | undefined
   readonly #mutex = new Mutex()
   /** The highest position that a pending `advance()` is waiting for. */
   #awaited = -1
@@ -63,11 +63,11 @@ export class VaultBinding {
   async refresh(): Promise<void> {
     await this.#mutex.run(async () => {
       if (!this.#isVerified || this.#binding === undefined) return
-      const guards = this.#guards
-      this.#guards = undefined
+      const logChecks = this.#logChecks
+      this.#logChecks = undefined
       await this.#verify().catch((error: unknown) => {
         if (!isWriterUnavailable(error) || isVaultError(error)) throw error
-        this.#guards = guards
+        this.#logChecks = logChecks
       })
     })
   }
@@ -76,7 +76,7 @@ export class VaultBinding {
   async establish(): Promise<void> {
     if (this.#isVerified && (this.#binding !== undefined || this.#matchesEvents)) return
     await this.#mutex.run(async () => {
-      if (this.#binding === undefined && !this.#matchesEvents) this.#guards = undefined
+      if (this.#binding === undefined && !this.#matchesEvents) this.#logChecks = undefined
       await this.#verify()
       if (this.#binding !== undefined || this.#matchesEvents) return
       await this.#compareWithEvents()
@@ -134,17 +134,17 @@ export class VaultBinding {
 
   get #isVerified(): boolean {
     try {
-      for (const guard of this.#guards ?? []) guard()
+      for (const check of this.#logChecks ?? []) check()
     } catch {
-      this.#guards = undefined
+      this.#logChecks = undefined
     }
-    return this.#guards !== undefined
+    return this.#logChecks !== undefined
   }
 
   async #verify(): Promise<void> {
     if (this.#isVerified) return
     const { session, info } = this.#vault.store
-    const guards = [session.guardLog(), this.#store.session.guardLog()]
+    const logChecks = [session.pinLog(), this.#store.session.pinLog()]
     this.#matchesEvents = false
     this.#isSupported = true
     const binding = await this.#store.writer.call(READ_BINDING, info.id).catch((error: unknown) => {
@@ -153,7 +153,7 @@ export class VaultBinding {
       return undefined
     })
     await this.#adopt(binding)
-    this.#guards = guards
+    this.#logChecks = logChecks
   }
 
   async #adopt(binding: Binding | undefined): Promise<void> {
@@ -187,7 +187,7 @@ export class VaultBinding {
         else await this.#adopt(stored)
       } while (!this.#covers(position))
     } catch (error) {
-      if (!isWriterUnavailable(error)) this.#guards = undefined
+      if (!isWriterUnavailable(error)) this.#logChecks = undefined
       throw error
     }
   }

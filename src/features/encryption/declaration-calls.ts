@@ -1,12 +1,12 @@
 // Declares the writer calls for a store's declaration of personal data.
-import type { FactField, Findings } from '../../log/read/declaration-history.js'
-import type { DeclaredFact } from '../../log/read/declarations.js'
+import type { FactField, FieldFindings } from '../../log/personal/read/declaration-history.js'
+import type { DeclaredFact } from '../../log/personal/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
-import type { Range } from './ranges.js'
+import type { PositionRange } from './ranges.js'
 
 export const ARGUMENT = 'options.encryption.personal'
 
-export interface DeclareRequest extends Findings {
+export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
   /** Whether the findings cover all events. Earlier releases read only the newest. */
   readonly isChecked?: boolean
@@ -55,10 +55,10 @@ export interface Protection {
 
 /** The ranges of the log in which all events of a fact have a protection. */
 export interface EncryptedRanges extends Protection {
-  readonly ranges: readonly Range[]
+  readonly ranges: readonly PositionRange[]
 }
 
-export const READ_ENCRYPTED_RANGES: CallDeclaration<Protection, readonly Range[]> = {
+export const READ_ENCRYPTED_RANGES: CallDeclaration<Protection, readonly PositionRange[]> = {
   name: 'readEncryptedRanges',
   action: 'erase()',
   right: 'read',

@@ -2,7 +2,7 @@
 
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
-import { subjectPaths } from '../../log/read/declarations.js'
+import { subjectPaths } from '../../log/personal/read/declarations.js'
 import { shownPath } from '../../log/read/member-path.js'
 
 export const CODE = 'TETRALOG_DECLARATION'

@@ -7,8 +7,8 @@ import { wellFormed } from '../../base/validate/text.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { Findings } from '../../log/read/declaration-history.js'
-import { clearNames } from '../../log/read/declarations.js'
+import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
+import { clearNames } from '../../log/personal/read/declarations.js'
 import {
   ARGUMENT,
   DECLARE_PERSONAL,
@@ -43,7 +43,7 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     warning: { code: CODE, text },
     listedIn: session.health.failingTasks,
   })
-  let findings: Findings | undefined
+  let findings: FieldFindings | undefined
   let hasDoubts = doubtfulFields(declarations.history, own).length > 0
   const record = async (): Promise<number> => {
     const { history } = declarations

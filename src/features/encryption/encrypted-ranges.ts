@@ -7,18 +7,18 @@ import { isDeepStrictEqual } from 'node:util'
 import { Mutex } from '../../base/loop/mutex.js'
 import { integer } from '../../base/validate/options.js'
 import type { WriterContext } from '../../log/context.js'
-import { clearNames, type DeclaredFact } from '../../log/read/declarations.js'
+import { clearNames, type DeclaredFact } from '../../log/personal/read/declarations.js'
 import { checkStrings } from '../../log/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { EncryptedRanges, Protection } from './declaration-calls.js'
-import { longest, type Range, union } from './ranges.js'
+import { longest, type PositionRange, union } from './ranges.js'
 
 const PREFIX = 'encrypted/'
 export const MAX_RANGES = 64
 
 interface StoredRanges extends EncryptedRanges {
   /** The ranges that satisfy `includesCopies`. An earlier release drops this member when it saves the record. */
-  readonly withoutCopies?: readonly Range[]
+  readonly withoutCopies?: readonly PositionRange[]
 }
 
 export const protectionOf = (fact: string, declared: DeclaredFact): Protection => ({
@@ -41,7 +41,7 @@ export class EncryptedRangesRecord {
     this.#context = context
   }
 
-  async read(protection: Protection): Promise<readonly Range[]> {
+  async read(protection: Protection): Promise<readonly PositionRange[]> {
     // Without the record, an erasure only has more to read.
     const bytes = await this.#context()
       .addon.stateGet('node', PREFIX + protection.fact)
@@ -56,7 +56,7 @@ export class EncryptedRangesRecord {
   }
 
   /** A process may follow any version of the declaration, so each of them has to be strict enough. */
-  #enforced(protection: Protection): Range[] {
+  #enforced(protection: Protection): PositionRange[] {
     const [{ fact }, { queue, addon }] = [protection, this.#context()]
     const { history, own, hasCopiedEnvelopes } = queue.declarations
     const newest = addon.newest()
@@ -79,16 +79,16 @@ export class EncryptedRangesRecord {
     }
     const checked = ranges
       .slice(0, MAX_RANGES)
-      .map(([after, asOf]): Range => [position(after), position(asOf)])
+      .map(([after, asOf]): PositionRange => [position(after), position(asOf)])
     await this.#mutex.run(() => this.#save(protection, checked, includesCopies ? checked : []))
   }
 
   async #save(
     protection: Protection,
-    found: readonly Range[] = [],
-    foundWithoutCopies: readonly Range[] = [],
+    found: readonly PositionRange[] = [],
+    foundWithoutCopies: readonly PositionRange[] = [],
   ): Promise<void> {
-    const extend = async (includesCopies: boolean, more: readonly Range[]) =>
+    const extend = async (includesCopies: boolean, more: readonly PositionRange[]) =>
       longest(union([...(await this.read({ ...protection, includesCopies })), ...more]), MAX_RANGES)
     const withoutCopies = await extend(true, foundWithoutCopies)
     const ranges = await extend(false, [...found, ...withoutCopies])

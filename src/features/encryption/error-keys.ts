@@ -4,7 +4,7 @@
 import { keyError } from '../../base/errors.js'
 import { fillRandom } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
-import { ERROR_KEYS, type ErrorKey } from '../../log/codec/envelope.js'
+import { ERROR_KEYS, type ErrorKey } from '../../log/personal/codec/envelope.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import type { VaultGate } from './gate.js'

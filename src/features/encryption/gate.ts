@@ -8,8 +8,8 @@
 
 import { fromData } from '../../base/error-data.js'
 import { demand } from '../../base/permissions.js'
-import { ERASED } from '../../log/codec/vault-facts.js'
 import type { StoreContext } from '../../log/context.js'
+import { ERASED } from '../../log/personal/codec/vault-facts.js'
 import { readEachLatest } from '../../log/read/single-events.js'
 import { VaultBinding } from './binding.js'
 import type { Binding } from './calls.js'
@@ -124,7 +124,7 @@ export class VaultGate {
    * function that throws once the store has been restored, and may have lost that record.
    */
   async relyOn(position: number): Promise<() => void> {
-    const refuseRestoredStore = this.#session.guardLog()
+    const refuseRestoredStore = this.#session.pinLog()
     // The store's bucket must never get ahead of the vault's, or the two backups could not be restored together.
     if (this.#durability?.level === 'default') await inVault(this.#durability.confirmKeys())
     await this.#binding.establish()

@@ -4,8 +4,13 @@
 import { longWait, Task } from '../../base/loop/task.js'
 import { fillRandom, finalizationRegistry, pause, type Weak, weakRef } from '../../base/platform.js'
 import { KEY_BYTES } from '../../base/secrets.js'
-import { DataKey, type DataKeys, type ErrorKey, INDEX_KEY } from '../../log/codec/envelope.js'
-import { ERASED } from '../../log/codec/vault-facts.js'
+import {
+  DataKey,
+  type DataKeys,
+  type ErrorKey,
+  INDEX_KEY,
+} from '../../log/personal/codec/envelope.js'
+import { ERASED } from '../../log/personal/codec/vault-facts.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { Follower } from '../../log/subscribe/follower.js'
@@ -153,7 +158,7 @@ export class KeyCache implements DataKeys {
     const { requested } = this.#catchUps
     const before = this.checkedUpTo
     const upTo = Math.max(session.native.newest(), this.#expectedAt)
-    const refuseUncheckedLog = session.guardLog()
+    const refuseUncheckedLog = session.pinLog()
     this.#checkedUpTo = Math.min(before, upTo)
     const head = await inVault(newestPosition(vault.session))
     if (!this.#hasFollower()) this.#follow()
@@ -326,7 +331,7 @@ export class KeyCache implements DataKeys {
     if (this.#follower === undefined && !this.#isClosed && !session.closed) {
       this.#follower = new Follower(session, ERASURES, this.#start)
       this.#follower.unref()
-      this.#refuseOtherLog = session.guardLog()
+      this.#refuseOtherLog = session.pinLog()
       void this.#watch(this.#follower)
     }
   }

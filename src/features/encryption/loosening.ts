@@ -7,15 +7,19 @@ import { isTemporary, Task } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { DeclarationHistory, FactField, Findings } from '../../log/read/declaration-history.js'
+import type {
+  DeclarationHistory,
+  FactField,
+  FieldFindings,
+} from '../../log/personal/read/declaration-history.js'
 import {
   clearNames,
   type Declarations,
   namesOf,
   searchableNames,
-} from '../../log/read/declarations.js'
-import { findEncrypted } from '../../log/read/encrypted-fields.js'
-import { mixedFieldsOf } from '../../log/read/mixed-fields.js'
+} from '../../log/personal/read/declarations.js'
+import { findEncrypted } from '../../log/personal/read/encrypted-fields.js'
+import { mixedFieldsOf } from '../../log/personal/read/mixed-fields.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
@@ -29,7 +33,7 @@ const EVENTS_AT_START = 1000
  * Checks the fields that this process's declaration is the first to leave clear. Rejects if such a field is searchable so far,
  * because the programs that search it would fail with the first new event.
  */
-export async function checkLoosening({ session, queue }: StoreContext): Promise<Findings> {
+export async function checkLoosening({ session, queue }: StoreContext): Promise<FieldFindings> {
   const { own, history } = queue.declarations
   const findings = { encrypted: [] as FactField[], unchecked: [] as FactField[] }
   for (const [fact, given] of own) {

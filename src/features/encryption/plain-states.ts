@@ -24,7 +24,7 @@ import {
 import { DELETE_DRY_RUN } from '../deletion/calls.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
-import type { Range } from './ranges.js'
+import type { PositionRange } from './ranges.js'
 
 /** The search ends at this many states, because each takes several calls to judge. */
 const MAX_FOUND = 11
@@ -51,7 +51,7 @@ export class PlainStates {
   async search(
     fact: string,
     entities: readonly string[] | undefined,
-    expired: readonly Range[],
+    expired: readonly PositionRange[],
   ): Promise<void> {
     const { state } = this.#store
     const own = [
@@ -109,7 +109,7 @@ export class PlainStates {
     entity: string | undefined,
     fact: string,
     own: readonly CheckedFilter[],
-    expired: readonly Range[],
+    expired: readonly PositionRange[],
   ): Promise<boolean> {
     const { session } = this.#store
     if (head.facts?.includes(fact) === false) return false

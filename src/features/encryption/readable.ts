@@ -3,14 +3,18 @@
 
 import { isRecord } from '../../base/describe.js'
 import { isUnknownCall } from '../../base/error-data.js'
-import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
+import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
+import type { PersonalData } from '../../log/personal/read/personal-data.js'
+import {
+  allSubjectPaths,
+  declaredSubjects,
+  namedSubject,
+} from '../../log/personal/read/subjects.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import type { PersonalData } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
-import { allSubjectPaths, declaredSubjects, namedSubject } from '../../log/read/subjects.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Deletion, ReadableEvent, RecordedEvent } from '../../types/index.js'
 import { deletionReading } from '../deletion/deletions.js'
@@ -22,7 +26,7 @@ import {
 import { readDeclaration } from './declaration-record.js'
 import { MAX_RANGES, protectionOf } from './encrypted-ranges.js'
 import { PlainStates } from './plain-states.js'
-import { common, gapsBetween, longest, overlap, type Range } from './ranges.js'
+import { common, gapsBetween, longest, overlap, type PositionRange } from './ranges.js'
 
 /** How many events of each kind the result lists. */
 const LISTED = 10_000
@@ -46,11 +50,11 @@ export class FoundEvents {
 /** Where the log has events that no read returns as they were stored. */
 interface RemovedRanges {
   /** Until a compaction, these are still in the files. */
-  readonly hidden: Range[]
+  readonly hidden: PositionRange[]
   /** Saved states may still include these. */
-  readonly expired: Range[]
+  readonly expired: PositionRange[]
   /** Deletions and redactions that a compaction has purged. */
-  readonly purged: Range[]
+  readonly purged: PositionRange[]
 }
 
 export class ReadableSearch {
@@ -77,7 +81,7 @@ export class ReadableSearch {
   /** Set `keepsPurged` if the bucket may still have purged events. */
   async run(keepsPurged: boolean): Promise<void> {
     const { session, info, state, queue, maySaveState, writer } = this.#store
-    const refuseOtherLog = session.guardLog()
+    const refuseOtherLog = session.pinLog()
     const head = await newestPosition(session)
     // No writer tells a read-only store of new declarations.
     if (info.readOnly && !writer.isOverRpc)
@@ -139,11 +143,11 @@ export class ReadableSearch {
     personal: PersonalData,
     protection: Protection,
     filter: CheckedFilter,
-    ranges: readonly Range[],
-  ): Promise<Range[]> {
+    ranges: readonly PositionRange[],
+  ): Promise<PositionRange[]> {
     const paths = allSubjectPaths(personal, protection.fact)
     const { present, former } = declaredSubjects(personal, protection.fact)
-    // An envelope that is sealed for another subject may name the declared one only inside.
+    // An envelope that is encrypted for another subject may name the declared one only inside.
     const decrypt = [...present, ...former].flat().some(([part]) => part === 'payload')
     const unprotected: [number, number][] = []
     for (const [after, asOf] of ranges) {
@@ -174,7 +178,7 @@ export class ReadableSearch {
     return unprotected
   }
 
-  async #encryptedRanges(protection: Protection): Promise<readonly Range[]> {
+  async #encryptedRanges(protection: Protection): Promise<readonly PositionRange[]> {
     if (this.#store.isLimited) return []
     return this.#store.writer
       .call(READ_ENCRYPTED_RANGES, protection)
@@ -191,7 +195,7 @@ export class ReadableSearch {
 
   async #removedRanges(): Promise<RemovedRanges> {
     const deletions = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
-    const rangesOf = (isWanted: (deletion: Deletion) => boolean): Range[] =>
+    const rangesOf = (isWanted: (deletion: Deletion) => boolean): PositionRange[] =>
       deletions
         .filter((one) => one.firstPosition !== undefined && isWanted(one))
         .map((one) => [(one.firstPosition as number) - 1, one.lastPosition as number])

@@ -10,17 +10,17 @@ import { createHmac, createSecretKey, type KeyObject } from 'node:crypto'
 import { invalidArgument, keyError } from '../../base/errors.js'
 import { ENTRY_PREFIX, MARKER_PREFIX } from '../../base/index-tags.js'
 import { stringifyJson } from '../../base/platform.js'
-import type { DataKey } from '../../log/codec/envelope.js'
 import type { StoreContext } from '../../log/context.js'
-import { namesOf } from '../../log/read/declarations.js'
+import type { DataKey } from '../../log/personal/codec/envelope.js'
+import { namesOf } from '../../log/personal/read/declarations.js'
+import type { BlindIndex, PersonalData } from '../../log/personal/read/personal-data.js'
+import { hasClearField } from '../../log/personal/read/subjects.js'
 import { opensWith } from '../../log/read/event.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import type { BlindIndex, PersonalData } from '../../log/read/personal.js'
 import { LogQuery } from '../../log/read/query.js'
 import { Cursor } from '../../log/read/reading.js'
 import { querySpec } from '../../log/read/spec.js'
-import { hasClearField } from '../../log/read/subjects.js'
 import type { RecordedEvent, Scalar } from '../../types/index.js'
 import type { KeyCache } from './key-cache.js'
 
@@ -219,7 +219,7 @@ export class BlindIndexSearch implements BlindIndex {
     const fresh = {
       upTo: -1,
       deletionEpoch,
-      refuseOtherLog: session.guardLog(),
+      refuseOtherLog: session.pinLog(),
       checking: undefined,
     }
     this.#coverage.set(key, fresh)

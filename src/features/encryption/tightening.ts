@@ -3,9 +3,9 @@
 
 import { hasCode, invalidArgument, isStateLost } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
-import type { DeclarationHistory, FactField } from '../../log/read/declaration-history.js'
+import type { DeclarationHistory, FactField } from '../../log/personal/read/declaration-history.js'
+import { PersonalData } from '../../log/personal/read/personal-data.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
-import { PersonalData } from '../../log/read/personal.js'
 import { decodeRecord } from '../../log/state/records.js'
 import { ruleRecords } from '../../log/state/rule-records.js'
 import { ARGUMENT } from './declaration-calls.js'

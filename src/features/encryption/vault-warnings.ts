@@ -5,12 +5,11 @@ import { sep } from 'node:path'
 import process from 'node:process'
 import { ERASURE_TAG } from '../../base/index-tags.js'
 import { getBuiltinModule } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { VaultGate } from './gate.js'
 
 const ADDRESS = /[^\s@]@[\w.-]+\.[a-z]{2,}\b/i
-const warnedOfAddress = new WeakSet<VaultGate>()
 
 export function warnIfInMemory(store: StoreContext, vault: StoreContext): void {
   if (vault.path !== undefined || vault.session.isRemote) return
@@ -36,8 +35,7 @@ function isTemporary({ path, session }: StoreContext): boolean {
 }
 
 export function warnIfAddress(gate: VaultGate, subject: string): void {
-  if (!ADDRESS.test(subject) || warnedOfAddress.has(gate)) return
-  warnedOfAddress.add(gate)
+  if (!ADDRESS.test(subject) || !isFirstWarningOf(gate, 'address')) return
   warn(
     'TETRALOG_SUBJECT',
     'The subject of an encrypted event looks like an e-mail address. Subjects are not encrypted, and stay in the store and the vault after an erasure. Use an opaque id instead.',

@@ -6,10 +6,10 @@ import { isUnknownCall } from '../../base/error-data.js'
 import { CodedError, hasCode, invalidArgument, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { syncStore } from '../../log/close.js'
-import { opened, sealed } from '../../log/codec/cipher.js'
-import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/codec/envelope.js'
-import { ERASED, KEY, VAULT_TAG } from '../../log/codec/vault-facts.js'
 import type { StoreContext } from '../../log/context.js'
+import { decryptBytes, encryptBytes } from '../../log/personal/codec/cipher.js'
+import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/personal/codec/envelope.js'
+import { ERASED, KEY, VAULT_TAG } from '../../log/personal/codec/vault-facts.js'
 import { opensWith } from '../../log/read/event.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -97,7 +97,7 @@ export class Vault {
     if (event.fact !== KEY) return undefined
     const wrapped = event.bytes()
     for (const master of ring) {
-      const key = opened(master, event.entity, wrapped)
+      const key = decryptBytes(master, event.entity, wrapped)
       if (key?.length === KEY_BYTES) return key
     }
     return undefined
@@ -173,7 +173,7 @@ export class Vault {
     for (;;) {
       const known = this.#known
       known.wrappingKey ??= wrappingKey(this.#ring, known.rotation)
-      const payload = sealed(known.wrappingKey, subject, key)
+      const payload = encryptBytes(known.wrappingKey, subject, key)
       // The append fails if a rotation has started meanwhile. A limited token cannot see rotations, so it skips that
       // check.
       const expect = {

@@ -3,11 +3,11 @@
 import { framesOf, messageOf } from '../../base/describe.js'
 import { impersonalSummary, withheld } from '../../base/impersonal.js'
 import { backoffMs } from '../../base/loop/task.js'
-import { warn } from '../../base/warnings.js'
-import type { DataKeys } from '../../log/codec/envelope.js'
+import { forgetWarnings, isFirstWarningOf, warn } from '../../base/warnings.js'
+import type { DataKeys } from '../../log/personal/codec/envelope.js'
 import { HOW_TO_READ, savedMessage } from '../consumers/encrypted-errors.js'
-import type { Status } from './lease.js'
-import type { Definition } from './options.js'
+import type { RunnerStatus } from './lease.js'
+import type { ProjectionDefinition } from './options.js'
 import type { TargetFailure } from './tables.js'
 
 const BACKOFF = [100, 5000] as const
@@ -26,20 +26,19 @@ function reasonOf(error: unknown): string {
     .join('; ')
 }
 
-export class Failures {
+export class ProjectionFailures {
   /** The number of consecutive failures. */
   count = 0
   /** The most recent failure, for `consumers.get()`. */
-  newest: Status['failure']
-  readonly #definition: Definition
+  newest: RunnerStatus['failure']
+  readonly #definition: ProjectionDefinition
   readonly #keys: DataKeys | undefined
   /** Set if `onRetry` has thrown, perhaps the error that it was given. */
   #hasListenerThrown = false
-  #hasWarned = false
   /** Takes the place of a message that may quote a deleted event. */
   #substitute: string | undefined
 
-  constructor(definition: Definition, keys: DataKeys | undefined) {
+  constructor(definition: ProjectionDefinition, keys: DataKeys | undefined) {
     this.#keys = keys
     this.#definition = definition
   }
@@ -78,10 +77,9 @@ export class Failures {
     }
     if (
       onRetry === undefined &&
-      !this.#hasWarned &&
-      (!isOutage || attempt >= ATTEMPTS_BEFORE_WARNING)
+      (!isOutage || attempt >= ATTEMPTS_BEFORE_WARNING) &&
+      isFirstWarningOf(this, 'failure')
     ) {
-      this.#hasWarned = true
       const text = `The projection '${name}' is waiting, and will try again. ${message}`
       warn('TETRALOG_PROJECTION_FAILED', text, framesOf(error).slice(1) || undefined)
     }
@@ -109,6 +107,6 @@ export class Failures {
   clear(): void {
     this.count = 0
     this.newest = undefined
-    this.#hasWarned = false
+    forgetWarnings(this)
   }
 }

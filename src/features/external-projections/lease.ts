@@ -11,7 +11,7 @@ import type { CheckedFilter } from '../../log/read/filter.js'
 import { SAVE_CONSUMER } from '../consumers/calls.js'
 import { Ownership, type Run } from '../consumers/ownership/ownership.js'
 import type { ConsumerRequest, OwnerReply } from '../consumers/ownership/protocol.js'
-import type { Progress } from '../consumers/progress.js'
+import type { OwnerProgress } from '../consumers/progress.js'
 import { newOwner } from '../consumers/run/start.js'
 import { ERASED } from '../consumers/state/erasure.js'
 import { type ConsumerRecord, encodeConsumer, readRecord } from '../consumers/state/records.js'
@@ -20,7 +20,7 @@ import { type ConsumerRecord, encodeConsumer, readRecord } from '../consumers/st
 const SAVING_MS = 3000
 const DROPPED = 'The message was dropped when the projection lost its lease.'
 
-export interface Status {
+export interface RunnerStatus {
   readonly position: number
   /** See `ConsumerRecord`. */
   readonly plainAt: string | undefined
@@ -34,7 +34,7 @@ export interface LeaseHolder {
   readonly filters: readonly CheckedFilter[]
   /** What it has been waiting for, other than the next attempt after a failure of its database. */
   problem(): string | undefined
-  status(): Status
+  status(): RunnerStatus
   /** Receives the `plainAt` of the previous owner. */
   inherit(plainAt: string | undefined): void
   /** Replaces the message of the newest failure, and of the attempt that is under way. */
@@ -127,7 +127,7 @@ export class ProjectionLease {
     return { value: 0 }
   }
 
-  #progress(): Progress {
+  #progress(): OwnerProgress {
     const { position, failure } = this.#holder.status()
     return {
       position,

@@ -1,6 +1,6 @@
 // Lets `match` change without a rebuild, unless the tables would then lack events. The checkpoint has only a digest of
 // the match that it belongs to. The filters themselves are in the record of the lease.
-import { warn } from '../../base/warnings.js'
+import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
@@ -10,7 +10,7 @@ import { readHead } from '../../log/read/single-events.js'
 import type { Pattern } from '../../types/index.js'
 import { readRecord } from '../consumers/state/records.js'
 import { nameTaken } from './errors.js'
-import { type Definition, digestOfMatch } from './options.js'
+import { digestOfMatch, type ProjectionDefinition } from './options.js'
 import type { Tables } from './tables.js'
 
 type Filters = readonly CheckedFilter[]
@@ -32,7 +32,7 @@ const areDisjoint = (one: CheckedFilter, other: CheckedFilter): boolean =>
 
 export class MatchChanges {
   readonly #context: StoreContext
-  readonly #definition: Definition
+  readonly #definition: ProjectionDefinition
   readonly #tables: Tables
   readonly #own: string
   /** The filters of other matches, by their digest. */
@@ -40,9 +40,8 @@ export class MatchChanges {
   /** The events up to this position need no further comparison. */
   #compared = -1
   #hasClaimed = false
-  #hasWarned = false
 
-  constructor(context: StoreContext, definition: Definition, tables: Tables) {
+  constructor(context: StoreContext, definition: ProjectionDefinition, tables: Tables) {
     this.#context = context
     this.#definition = definition
     this.#tables = tables
@@ -97,7 +96,7 @@ export class MatchChanges {
     const pairs = other?.flatMap((one) => filters.map((own) => areDisjoint(one, own))) ?? []
     if (mayRefuse && pairs.length > 0 && !pairs.includes(false)) throw nameTaken(name, 'unrelated')
     const after = Math.max(this.#compared, this.#tables.ownPosition)
-    if (this.#hasWarned || position <= after) return
+    if (hasWarned(this, 'match') || position <= after) return
     await session.catchUp?.()
     const range = { after, asOf: Math.min(position, await readHead(session)) }
     const count = async (some: Filters): Promise<number> =>
@@ -106,7 +105,7 @@ export class MatchChanges {
     const applied = other ? await count(other) : 0
     if ((await count([...(other ?? []), ...filters])) > applied) {
       if (mayRefuse) throw nameTaken(name, 'narrower')
-      this.#hasWarned = true
+      if (!isFirstWarningOf(this, 'match')) return
       warn(
         'TETRALOG_PROJECTION_UNSAFE',
         `The tables of '${name}' may lack events, because a process with another match has moved their checkpoint. If they need all events of this process's match, raise the revision to rebuild them.`,

@@ -35,7 +35,7 @@ const KEYS = [
 /** The largest value of an SQL `integer`. */
 const MAX_REVISION = 2 ** 31 - 1
 
-export interface Definition extends SqlProjectionOptions<unknown> {
+export interface ProjectionDefinition extends SqlProjectionOptions<unknown> {
   readonly revision: number
   readonly filters: readonly CheckedFilter[]
 }
@@ -44,7 +44,7 @@ export interface Definition extends SqlProjectionOptions<unknown> {
 export const digestOfMatch = (filters: readonly CheckedFilter[]): string =>
   digestOf(canonicalKey(keyOfFilters(stringifyJson(filters), '')))
 
-export function definitionOf(options: unknown): Definition {
+export function definitionOf(options: unknown): ProjectionDefinition {
   const given = readFields(options, 'options', KEYS)
   const name = wellFormed(given.name, 'options.name')
   if (name === '') throw invalidArgument('options.name', 'must not be empty')
@@ -55,8 +55,8 @@ export function definitionOf(options: unknown): Definition {
     name,
     revision: integer(given.revision ?? 1, 'options.revision', 0, MAX_REVISION),
     filters,
-    reset: given.reset as Definition['reset'],
-    apply: given.apply as Definition['apply'],
+    reset: given.reset as ProjectionDefinition['reset'],
+    apply: given.apply as ProjectionDefinition['apply'],
     partial: boolean(given.partial ?? false, 'options.partial'),
     durability: deliveryDurability(given.durability),
     rebuildAfterRestore: boolean(given.rebuildAfterRestore ?? false, 'options.rebuildAfterRestore'),

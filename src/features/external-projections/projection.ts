@@ -31,7 +31,7 @@ import { refuseInvalidFilters } from '../../log/read/query.js'
 import { waitUpTo } from '../../log/read/up-to.js'
 import type { SqlProjection } from '../../types/index.js'
 import { CLOSING_MS } from '../consumers/options.js'
-import { type Definition, definitionOf, digestOfMatch } from './options.js'
+import { definitionOf, digestOfMatch, type ProjectionDefinition } from './options.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
 
@@ -71,7 +71,7 @@ export async function projectInto(
 class ExternalProjection implements SqlProjection {
   readonly stopped: Promise<void>
   readonly #context: StoreContext
-  readonly #definition: Definition
+  readonly #definition: ProjectionDefinition
   readonly #tables: Tables
   readonly #runner: Runner
   readonly #waiters = new Waiters<{ readonly position: number }>()
@@ -89,7 +89,7 @@ class ExternalProjection implements SqlProjection {
 
   static async begin(
     context: StoreContext,
-    definition: Definition,
+    definition: ProjectionDefinition,
     openTarget: OpenTarget<unknown>,
   ): Promise<SqlProjection> {
     const projection = new ExternalProjection(context, definition, openTarget)
@@ -102,7 +102,7 @@ class ExternalProjection implements SqlProjection {
 
   private constructor(
     context: StoreContext,
-    definition: Definition,
+    definition: ProjectionDefinition,
     openTarget: OpenTarget<unknown>,
   ) {
     this.#context = context

@@ -19,12 +19,12 @@ import { subscribe } from '../../log/subscribe/subscription.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { checkStart } from '../consumers/run/start.js'
 import { CatchUpProgress } from '../folds/progress.js'
+import { register, unregister } from './duplicate-names.js'
 import { diverged, eventsExpired } from './errors.js'
-import { Failures } from './failures.js'
-import { type LeaseHolder, ProjectionLease, type Status } from './lease.js'
+import { ProjectionFailures } from './failures.js'
+import { type LeaseHolder, ProjectionLease, type RunnerStatus } from './lease.js'
 import { MatchChanges } from './match-changes.js'
-import { register, unregister } from './namesakes.js'
-import type { Definition } from './options.js'
+import type { ProjectionDefinition } from './options.js'
 import { type Tables, TargetFailure } from './tables.js'
 
 /** How often an idle process reads the checkpoint, to notice a higher revision or a restored database. */
@@ -38,7 +38,7 @@ const WAITING_POLL_MS = { first: 2, longest: 100 }
 type Batches = AsyncIterator<readonly RecordedEvent[], undefined>
 
 export class Runner implements LeaseHolder {
-  readonly filters: Definition['filters']
+  readonly filters: ProjectionDefinition['filters']
   /** Resolves when the tables are ready, and this process has the lease or is on standby. */
   readonly begun: Promise<void>
   /** The name of the lease, under which the projection is listed among the consumers. */
@@ -49,9 +49,9 @@ export class Runner implements LeaseHolder {
   readonly #confirming: Task
   #refuseOtherLog = (): void => {}
   readonly #context: StoreContext
-  readonly #definition: Definition
+  readonly #definition: ProjectionDefinition
   readonly #tables: Tables
-  readonly #failures: Failures
+  readonly #failures: ProjectionFailures
   readonly #matches: MatchChanges
   #lease: ProjectionLease | undefined
   #progress: CatchUpProgress | undefined
@@ -73,13 +73,13 @@ export class Runner implements LeaseHolder {
   /** The last call to the database whose long wait has caused a warning. */
   #warnedOf: Tables['pending']
 
-  constructor(context: StoreContext, definition: Definition, tables: Tables) {
+  constructor(context: StoreContext, definition: ProjectionDefinition, tables: Tables) {
     this.filters = definition.filters
     this.#context = context
     this.#definition = definition
     this.#tables = tables
     this.#matches = new MatchChanges(context, definition, tables)
-    this.#failures = new Failures(definition, context.session.keys)
+    this.#failures = new ProjectionFailures(definition, context.session.keys)
     // The task uses the system's clock, because it waits for another database.
     this.task = new Task({
       backoff: [POLL_MS, POLL_MS],
@@ -102,7 +102,7 @@ export class Runner implements LeaseHolder {
     return this.isActive && this.#isLive && this.#context.session.health.problem === undefined
   }
 
-  status(): Status {
+  status(): RunnerStatus {
     const position = Math.max(this.#tables.position, this.#passed)
     const plainAt = this.#tables.rowUse?.plainAt(this.#tables.state)
     return { position, plainAt, failure: this.#failures.newest }
@@ -254,7 +254,7 @@ export class Runner implements LeaseHolder {
     const tables = this.#tables
     const start = { after: tables.state.checkpoint }
     this.#failures.beginAttempt()
-    this.#refuseOtherLog = this.#context.session.guardLog()
+    this.#refuseOtherLog = this.#context.session.pinLog()
     this.#synced = -1
     const events = subscribe(this.#context.session, this.filters, start, 1).unref()
     const batches = events.batches()[Symbol.asyncIterator]()

@@ -10,14 +10,14 @@ import type {
 } from '../../base/projection-target.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
+import { HandlerAttempt } from '../../log/personal/read/key-use.js'
+import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
 import { asStored, keyOfEvent } from '../../log/read/event.js'
-import { Attempt } from '../../log/read/key-use.js'
 import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
-import { isUndecryptable, SkippedEvents } from '../../log/read/undecryptable.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
-import { type Definition, digestOfMatch } from './options.js'
+import { digestOfMatch, type ProjectionDefinition } from './options.js'
 import { RowUse } from './row-use.js'
 
 /**
@@ -32,7 +32,7 @@ export class TargetFailure {
   /** The position of the first event that could not be committed. */
   from: number | undefined
   /** The transaction of events that failed, if the store has encryption. */
-  tracked: Attempt | undefined
+  tracked: HandlerAttempt | undefined
 
   constructor(error: unknown, isOutage: boolean) {
     this.error = error
@@ -67,7 +67,7 @@ export class Tables {
   /** Undefined without encryption. */
   readonly rowUse: RowUse | undefined
   readonly #context: StoreContext
-  readonly #definition: Definition
+  readonly #definition: ProjectionDefinition
   readonly #target: ProjectionTarget<unknown>
   readonly #onChange: () => void
   readonly #ownMatch: string
@@ -75,7 +75,7 @@ export class Tables {
   /** `onChange` is called whenever `state` is set. */
   constructor(
     context: StoreContext,
-    definition: Definition,
+    definition: ProjectionDefinition,
     target: ProjectionTarget<unknown>,
     onChange: () => void,
   ) {
@@ -162,7 +162,7 @@ export class Tables {
     // Do not compare the checkpoint of an old revision, because a busy process would always have moved it.
     const expected =
       saved.revision === revision ? saved : { id: saved.id, revision: saved.revision }
-    const tracked = session.keys && new Attempt(session.keys, undefined)
+    const tracked = session.keys && new HandlerAttempt(session.keys, undefined)
     const next = { ...saved, store: info.id, revision, checkpoint: '' }
     const throwIfClosing = this.#throwIfClosing
     function* work(transaction: Transaction<unknown>): Steps {
@@ -175,7 +175,7 @@ export class Tables {
     )
   }
 
-  #endAttempt(tracked: Attempt | undefined): void {
+  #endAttempt(tracked: HandlerAttempt | undefined): void {
     tracked?.end()
     this.rowUse?.add(tracked?.use)
   }
@@ -219,7 +219,7 @@ export class Tables {
     undecryptable?: ReadonlySet<RecordedEvent>,
   ): Promise<boolean> {
     const { keys, requiredFields } = this.#context.session
-    const tracked = keys && new Attempt(keys, this.rowUse?.at(this.state))
+    const tracked = keys && new HandlerAttempt(keys, this.rowUse?.at(this.state))
     const { apply } = this.#definition
     const next = { ...this.state, checkpoint }
     let current: RecordedEvent | undefined

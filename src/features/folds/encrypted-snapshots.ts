@@ -7,7 +7,7 @@
 import { isOutdatedDecision } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import { entityOfState, type SavedHead, type StateKey } from '../../log/state/saved-states.js'
 import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeNeededEvents } from '../../native/binding.js'
@@ -26,7 +26,6 @@ export class EncryptedSnapshots {
   readonly #mutex = new Mutex()
   /** Saves that have passed their check, but are not stored yet. */
   readonly #writes = new Set<Promise<void>>()
-  readonly #warned = new Set<string>()
 
   constructor(context: SnapshotSource) {
     this.#context = context
@@ -121,9 +120,7 @@ export class EncryptedSnapshots {
   }
 
   #warn(rule: string, { needs: { snapshot: fold } }: NativeNeededEvents): void {
-    const key = `${rule}\0${fold}`
-    if (this.#warned.has(key)) return
-    this.#warned.add(key)
+    if (!isFirstWarningOf(this, 'retention', `${rule}\0${fold}`)) return
     warn(
       'TETRALOG_RETENTION_WAITS',
       `The retention rule '${rule}' keeps events that the fold '${fold}' needs, because its snapshots of them are encrypted, and an erasure would make these unreadable. If the fold needs only clear fields, set decrypt: false on it.`,

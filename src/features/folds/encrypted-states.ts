@@ -3,8 +3,8 @@
 // the plain state that retention rules rely on.
 import { hkdfSync } from 'node:crypto'
 import { KEY_BYTES } from '../../base/secrets.js'
-import { joined, opened, sealed } from '../../log/codec/cipher.js'
-import type { DataKey, DataKeys } from '../../log/codec/envelope.js'
+import { decryptBytes, encryptBytes, joined } from '../../log/personal/codec/cipher.js'
+import type { DataKey, DataKeys } from '../../log/personal/codec/envelope.js'
 import { keyOfEvent } from '../../log/read/event.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { RecordedEvent } from '../../types/index.js'
@@ -62,7 +62,7 @@ export function encryptState(
   const subjects = Buffer.from(list.map(({ subject }) => subject).join('\0'))
   const header = Buffer.alloc(HEADER_BYTES, VERSION)
   header.writeUInt32LE(subjects.length, 1)
-  const bytes = sealed(stateKeyOf(list), `${name}${head.version}`, state)
+  const bytes = encryptBytes(stateKeyOf(list), `${name}${head.version}`, state)
   return { head, state: joined([header, subjects, bytes]) }
 }
 
@@ -87,6 +87,6 @@ export async function decryptState(
   if (parts === undefined) return undefined
   const keys = await source.fetch(parts.subjects)
   if (!keys.every(({ isUsable }) => isUsable)) return undefined
-  const plaintext = opened(stateKeyOf(keys), `${name}${head.version}`, parts.ciphertext)
+  const plaintext = decryptBytes(stateKeyOf(keys), `${name}${head.version}`, parts.ciphertext)
   return plaintext && { head, state: plaintext, keys }
 }

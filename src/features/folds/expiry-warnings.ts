@@ -1,7 +1,7 @@
 // Warns, once for each fold and open store, that retention rules take events which a fold may need. These are the cases
 // that cannot be refused, because the program may be right. A check that fails never fails its call.
 
-import { warn } from '../../base/warnings.js'
+import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { countMissed, countPurged } from '../../log/read/missed.js'
@@ -22,7 +22,6 @@ const COSTLY_CHECKS = 100
 const MAX_FOLDS = 1000
 
 interface Checks {
-  hasWarned: boolean
   hasReadRules: boolean
   /** The store's number of expiries at the last check. */
   expiries: number
@@ -44,7 +43,7 @@ function checksOf<S, E extends EventType>(
   const key = fold.name ?? String(fold.apply)
   const known = all.get(key)
   if (known !== undefined || all.size === MAX_FOLDS) return known
-  const checks = { hasWarned: false, hasReadRules: false, expiries: 0, loads: 0 }
+  const checks = { hasReadRules: false, expiries: 0, loads: 0 }
   all.set(key, checks)
   return checks
 }
@@ -64,7 +63,7 @@ export async function warnOfOmitted<S, E extends EventType>(
   if (entity !== undefined && facts !== undefined) return
   const { session } = context
   const checks = checksOf(context, fold)
-  if (checks === undefined || checks.hasWarned || session.closed) return
+  if (checks === undefined || hasWarned(checks, 'partial') || session.closed) return
   const { expiries } = session.native
   const isSampled = ++checks.loads <= COSTLY_CHECKS || checks.loads % COSTLY_CHECKS === 0
   if ((entity === undefined || session.isRemote) && !isSampled && checks.expiries === expiries)
@@ -76,11 +75,11 @@ export async function warnOfOmitted<S, E extends EventType>(
         ? await matchesExpired(session, filters, { after, asOf })
         : (await newestExpired(session, entity, after, asOf)) >= 0
     // The state may include events that have expired only just now.
-    if (!omits || checks.hasWarned || session.native.expiries !== expiries) return
+    if (!omits || session.native.expiries !== expiries) return
   } catch {
     return
   }
-  checks.hasWarned = true
+  if (!isFirstWarningOf(checks, 'partial')) return
   const advice =
     entity !== undefined
       ? 'List the facts that the fold depends on'

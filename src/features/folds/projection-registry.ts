@@ -12,7 +12,7 @@ import { longWait, Task } from '../../base/loop/task.js'
 import { type Time, within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreInfo } from '../../log/info.js'
 import type { CheckedFilter } from '../../log/read/filter.js'
 import { countMissed } from '../../log/read/missed.js'
@@ -51,7 +51,6 @@ export class ProjectionRegistry {
   readonly #running = new Set<RunningProjection>()
   /** The errors with which projections have stopped. */
   readonly #errors = new Map<StateKey, string>()
-  readonly #warned = new Set<string>()
   readonly #openedAt: number
   /** Serialises the starts of projections with the expiry of events. */
   readonly #mutex = new Mutex()
@@ -434,9 +433,7 @@ export class ProjectionRegistry {
   }
 
   #warn(rule: string, projection: string, why: string): void {
-    const key = `${rule}\0${projection}\0${why}`
-    if (this.#warned.has(key)) return
-    this.#warned.add(key)
+    if (!isFirstWarningOf(this, 'retention', `${rule}\0${projection}\0${why}`)) return
     warn(
       'TETRALOG_RETENTION_WAITS',
       `The retention rule '${rule}' waits to expire events that the projection '${projection}' needs, because ${why.replace(/\.$/, '')}.`,

@@ -9,7 +9,7 @@ import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { now } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { OwnProjection, StoreContext } from '../../log/context.js'
 import { countMissed } from '../../log/read/missed.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
@@ -73,7 +73,6 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #hasBegun = false
   /** During a rebuild, the count of skipped events is not that of the running state. */
   #isRebuilding = false
-  #hasWarnedOfDeleted = false
   /** Whether the start must be repeated, because another process may have saved a newer state during it. */
   #isOvertaken = false
   /** False for a read-only store or token, and once the state may lack events. */
@@ -229,8 +228,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     }
     this.#isRebuilding = false
     if (skipped) skipped.count = skippedBefore
-    if (this.#hasWarnedOfDeleted || signal.aborted || session.closed) return undefined
-    this.#hasWarnedOfDeleted = true
+    if (signal.aborted || session.closed || !isFirstWarningOf(this, 'deleted data'))
+      return undefined
     warn(
       'TETRALOG_PROJECTION_OUTDATED',
       `${titleOf(this.#fold)} may still have deleted or redacted data in memory, because ${why}.`,

@@ -2,7 +2,7 @@
 // state, so the reference stops following the log. This file detects its use, at no cost to the current state.
 import { contentsOf, isMapOrSet, isObject, isSameContents } from '../../base/contents.js'
 import { sharedObjectsOf } from '../../base/shared-objects.js'
-import { warn } from '../../base/warnings.js'
+import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 
 /** An object with more fields is a dictionary, whose values are not worth watching one by one. */
 const MAX_FIELDS = 100
@@ -16,7 +16,6 @@ const isCollection = (value: unknown): value is object =>
 export class ReplacedStates {
   readonly #fold: object
   readonly #title: string
-  #hasWarned = false
   /** Whether `apply` has always returned the state that it was given, so that a program could keep a reference to it. */
   #isChangedInPlace = true
   #appliedEvents = 0
@@ -64,13 +63,12 @@ export class ReplacedStates {
     this.#appliedEvents += events
     if (before === undefined) return next
     if (!isSameContents(before, contentsOf(this.#substitutes))) this.#warn(OWN_OBJECT)
-    if (this.#hasWarned || --this.#comparisonsLeft === 0) this.#substitutes = []
+    if (hasWarned(this, 'replaced') || --this.#comparisonsLeft === 0) this.#substitutes = []
     return next
   }
 
   #warn(consequence: string): void {
-    if (this.#hasWarned) return
-    this.#hasWarned = true
+    if (!isFirstWarningOf(this, 'replaced')) return
     warn(
       'TETRALOG_PROJECTION_OUTDATED',
       `${this.#title} has replaced its state, because it has started from a saved one or was rebuilt. ${consequence}`,

@@ -5,7 +5,7 @@ import { warn } from '../../base/warnings.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
 import { isRawJson } from '../../log/codec/json.js'
 import type { NewEvent } from '../../types/index.js'
-import type { Origin } from './event-texts.js'
+import type { ImportOrigin } from './event-texts.js'
 import { InputError } from './json-text.js'
 
 const REASONS = {
@@ -18,7 +18,7 @@ const REASONS = {
 export class DoubtfulSkips {
   readonly #reported = new Set<string>()
 
-  add(reason: keyof typeof REASONS, origin: Origin): void {
+  add(reason: keyof typeof REASONS, origin: ImportOrigin): void {
     if (this.#reported.has(reason)) return
     this.#reported.add(reason)
     const { line, column } = origin.locate(new InputError('', 0))

@@ -4,7 +4,7 @@ import { InputError, offsetOfMember } from './json-text.js'
 import { textOf, UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */
-export interface Origin {
+export interface ImportOrigin {
   /** Its approximate size in bytes. */
   readonly size: number
   /** Adds the location in the source to an error in this event. */
@@ -27,7 +27,7 @@ export class LocatedInputError extends InputError {
 }
 
 /** The bytes of one event, and the location where they start. */
-export class EventText implements Origin {
+export class EventText implements ImportOrigin {
   readonly bytes: Buffer
   readonly line: number
   readonly column: number

@@ -1,12 +1,12 @@
 // Implements `store.export()`, which writes events to a file or stream.
 
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import { encryptionMissing } from '../../log/codec/envelope.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
+import { encryptionMissing } from '../../log/personal/codec/envelope.js'
+import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
-import { isUndecryptable, SkippedEvents } from '../../log/read/undecryptable.js'
 import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
 import type { exportOptions } from './options.js'

@@ -6,16 +6,16 @@ import { parseJson } from '../../base/platform.js'
 import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../../base/validate/clock.js'
 import type { Fields } from '../../base/validate/options.js'
 import { readTime, type TextTime } from '../../base/validate/time.js'
-import { JSON_ENVELOPE_TYPE, splitJson } from '../../log/codec/envelope.js'
 import { JsonText } from '../../log/codec/json.js'
 import { JSON_TYPE } from '../../log/codec/payload.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
+import { JSON_ENVELOPE_TYPE, splitJson } from '../../log/personal/codec/envelope.js'
 import type { StoredFields } from '../../log/read/event.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isJson } from './json-scanner.js'
 import { InputError, inOneLine } from './json-text.js'
 
-export interface Format {
+export interface TransferFormat {
   /** Serialises an event as one line, without the line break. */
   write(event: RecordedEvent): string
   /** Like `write`, but with other content than the stored one, so it omits the chain hashes. */

@@ -27,7 +27,7 @@ import { lineReader, writeLine } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
 import { ProgressReport } from './progress.js'
-import { type Items, type ObjectEvent, Source } from './source.js'
+import { type Items, type ObjectEvent, SourceReader } from './source.js'
 import { untilStopped } from './until-stopped.js'
 
 const NO_EVENT = {
@@ -62,11 +62,11 @@ async function importUntil(
     format,
     store.session.isRemote ? PAYLOAD_MAX_BYTES : store.queue.maxPayloadBytes,
   )
-  let source: Source | undefined
+  let source: SourceReader | undefined
   try {
     // A named pipe reports a size of 0.
     const size = path === undefined ? 0 : (await stat(path)).size
-    source = new Source(
+    source = new SourceReader(
       typeof given === 'string' ? createReadStream(given, READ_OPTIONS) : given,
       progress,
     )

@@ -8,7 +8,7 @@ import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
 import { DoubtfulSkips, isSameEvent } from './doubtful-skips.js'
-import type { Origin } from './event-texts.js'
+import type { ImportOrigin } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
 import { InputError } from './json-text.js'
 
@@ -28,7 +28,7 @@ const OTHER = 3
 
 interface BatchItem {
   readonly incoming: ImportedEvent
-  readonly origin: Origin
+  readonly origin: ImportOrigin
 }
 
 export class Importer {
@@ -56,7 +56,7 @@ export class Importer {
     this.#checksIds = head >= 0
   }
 
-  async add(incoming: ImportedEvent, origin: Origin): Promise<void> {
+  async add(incoming: ImportedEvent, origin: ImportOrigin): Promise<void> {
     const { event, checkpoint } = incoming
     if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint))) return
     const key = `${event.id.toLowerCase()} ${event.entity}`

@@ -9,7 +9,7 @@ import { directoryOf, isUrl } from '../../base/validate/directory.js'
 import { type Fields, oneOf, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import { matchFilters } from '../../log/append/conditions.js'
-import { checkSubject } from '../../log/codec/envelope.js'
+import { checkSubject } from '../../log/personal/codec/envelope.js'
 import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
 import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
 

@@ -1,11 +1,11 @@
 // Prepares imported events whose facts are declared as personal. The append encrypts them, as it does any others.
 
-import { NOTHING_PERSONAL } from '../../log/append/encrypted-event.js'
-import { hasNothingPersonal } from '../../log/append/raw-envelopes.js'
-import { isEnvelopeType } from '../../log/codec/envelope.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
-import type { DeclaredFact } from '../../log/read/declarations.js'
-import type { PersonalData } from '../../log/read/personal.js'
+import { NOTHING_PERSONAL } from '../../log/personal/append/encrypted-event.js'
+import { hasNothingPersonal } from '../../log/personal/append/raw-envelopes.js'
+import { isEnvelopeType } from '../../log/personal/codec/envelope.js'
+import type { DeclaredFact } from '../../log/personal/read/declarations.js'
+import type { PersonalData } from '../../log/personal/read/personal-data.js'
 import type { ImportedEvent } from './format.js'
 
 export async function asPersonal(

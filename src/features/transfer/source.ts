@@ -2,13 +2,18 @@
 
 import { stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
-import { type EventText, eventTextsOf, LocatedInputError, type Origin } from './event-texts.js'
+import {
+  type EventText,
+  eventTextsOf,
+  type ImportOrigin,
+  LocatedInputError,
+} from './event-texts.js'
 import type { InputError } from './json-text.js'
 import type { ProgressReport } from './progress.js'
 import { UnreadableInput } from './text.js'
 
 /** An event that was passed as an object, with its number in the source, counted from 1. */
-export class ObjectEvent implements Origin {
+export class ObjectEvent implements ImportOrigin {
   readonly value: unknown
   readonly #number: number
 
@@ -36,7 +41,7 @@ export class ObjectEvent implements Origin {
 export type Items = Iterable<unknown> | AsyncIterable<unknown>
 
 /** Reads a source, which can be done only once. */
-export class Source {
+export class SourceReader {
   readonly #items: Items
   readonly #progress: ProgressReport
   #iterator: AsyncIterator<unknown> | Iterator<unknown> | undefined

@@ -2,12 +2,12 @@
 
 import { isIndexTag } from '../../base/index-tags.js'
 import { warn } from '../../base/warnings.js'
-import type { DataKeys } from '../../log/codec/envelope.js'
 import { kindOf } from '../../log/codec/payload.js'
+import type { DataKeys } from '../../log/personal/codec/envelope.js'
+import { attachKeys } from '../../log/personal/read/event-keys.js'
+import type { PersonalData } from '../../log/personal/read/personal-data.js'
+import { allSubjectPaths, namedSubject } from '../../log/personal/read/subjects.js'
 import { plaintextOf, type StoredFields, storedFields } from '../../log/read/event.js'
-import { attachKeys } from '../../log/read/event-keys.js'
-import type { PersonalData } from '../../log/read/personal.js'
-import { allSubjectPaths, namedSubject } from '../../log/read/subjects.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
 
 const MAX_NAMED_FACTS = 20

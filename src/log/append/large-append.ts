@@ -20,7 +20,7 @@ export class LargeAppend {
   /** Reserved for this append from its first pause until it is handed over. */
   readonly submission: Submission
   /** Set while its submission waits for data keys. Nothing is handed over or packed until it resolves. */
-  sealing: Promise<void> | undefined
+  encrypting: Promise<void> | undefined
   // Bytes of other appends that precede it in the submission.
   #before: number
   #uncopied: UncopiedPayload | undefined
@@ -34,13 +34,13 @@ export class LargeAppend {
     this.submission = submission
     this.#before = before
     this.#isPacked = isPacked
-    this.#seal()
+    this.#encrypt()
   }
 
-  #seal(): void {
+  #encrypt(): void {
     if (!this.submission.lacksKeys) return
-    this.sealing = this.submission.envelopes?.sealAll().then(() => {
-      this.sealing = undefined
+    this.encrypting = this.submission.envelopes?.encryptAll().then(() => {
+      this.encrypting = undefined
     })
   }
 
@@ -76,15 +76,15 @@ export class LargeAppend {
         native.submitStaged(more)
         return true
       } else this.#packSome(native, budget)
-    } while (this.sealing === undefined && (budget === undefined || !budget.isSpent()))
+    } while (this.encrypting === undefined && (budget === undefined || !budget.isSpent()))
     return false
   }
 
   #packSome(native: StagingTarget, budget: TurnBudget | undefined): void {
     const { submission } = this
     this.#isPacked = this.#context.runInAsyncScope(submission.resume, submission, budget)
-    this.#seal()
-    if (this.sealing === undefined) this.#stage(native)
+    this.#encrypt()
+    if (this.encrypting === undefined) this.#stage(native)
   }
 
   #stage(native: StagingTarget): void {

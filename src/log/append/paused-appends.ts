@@ -73,8 +73,8 @@ export class PausedAppends {
   }
 
   /** Defined while the first paused append waits for data keys. */
-  get #sealing(): Promise<void> | undefined {
-    return this.#appends[0]?.large.sealing
+  get #encrypting(): Promise<void> | undefined {
+    return this.#appends[0]?.large.encrypting
   }
 
   /** Returns the time budget for packing an append of `count` events, or undefined if it must not pause. */
@@ -83,7 +83,7 @@ export class PausedAppends {
 
   /** Throws ERR_OVERLOADED if too many appends wait for the vault. */
   refuseIfFull(): void {
-    if (this.#appends.length >= MAX_WAITING && this.#sealing !== undefined) {
+    if (this.#appends.length >= MAX_WAITING && this.#encrypting !== undefined) {
       throw overloaded('Too many appends wait for the vault: try again when they have settled.')
     }
   }
@@ -119,7 +119,7 @@ export class PausedAppends {
 
   /** Completes the paused appends without yielding to the event loop. Stops at one that waits for data keys. */
   finishSync(): void {
-    while (this.#appends.length > 0 && this.#sealing === undefined) this.#proceed(undefined)
+    while (this.#appends.length > 0 && this.#encrypting === undefined) this.#proceed(undefined)
   }
 
   /** Cancels an append that has paused, or that precedes a paused one in its submission. Returns whether it was found. */
@@ -144,18 +144,18 @@ export class PausedAppends {
   /** Works for one turn's time budget, and schedules the next turn. */
   readonly #nextTurn = (): void => {
     do this.#proceed(packingBudget)
-    while (this.#appends.length > 0 && this.#sealing === undefined && !packingBudget.isSpent())
+    while (this.#appends.length > 0 && this.#encrypting === undefined && !packingBudget.isSpent())
     if (this.#appends.length === 0) return
     this.#queue.endSeries()
-    if (this.#sealing === undefined) setImmediate(this.#nextTurn)
-    else this.#sealing.then(this.#nextTurn)
+    if (this.#encrypting === undefined) setImmediate(this.#nextTurn)
+    else this.#encrypting.then(this.#nextTurn)
   }
 
   /** Hands over the appends that precede the first paused one in its submission, and stages its first part. */
   #begin(): void {
     const [first] = this.#appends
     const target = this.#queue.target()
-    if (first === undefined || target === undefined || this.#sealing !== undefined) return
+    if (first === undefined || target === undefined || this.#encrypting !== undefined) return
     first.hasBegun = true
     try {
       first.large.precede(target)
@@ -171,7 +171,7 @@ export class PausedAppends {
     if (this.#appends[0]?.hasBegun === false) this.#begin()
     const [first] = this.#appends
     const target = this.#queue.target()
-    if (first === undefined || target === undefined || this.#sealing !== undefined) return
+    if (first === undefined || target === undefined || this.#encrypting !== undefined) return
     const more = this.#appends.length > 1
     try {
       if (first.isWithdrawn) throw appendAborted(undefined, false)

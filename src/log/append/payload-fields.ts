@@ -10,7 +10,7 @@ import type { Scalar } from '../../types/index.js'
 import { hasLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
 import { eachMember, MAX_DEPTH } from '../codec/json-members.js'
-import { TOO_MANY_DIGITS } from '../read/personal.js'
+import { TOO_MANY_DIGITS } from '../personal/read/personal-data.js'
 
 export interface PayloadField {
   readonly name: string

@@ -4,11 +4,11 @@
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
+import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
+import type { KnownDeclarations } from '../personal/read/known-declarations.js'
 import type { CheckedFilter } from '../read/filter.js'
-import type { KnownDeclarations } from '../read/known-declarations.js'
 import { admitsFact } from '../read/patterns.js'
 
 /** One field that a filter tests, in the clear or through the blind index. */
@@ -26,8 +26,6 @@ type Captured = Readonly<Record<string, unknown>> | Values
 
 const NO_FILTERS: readonly CheckedFilter[] = []
 const IS_LIST = 'is a list, whose items a condition cannot find: put them in tags, and match those'
-/** A store has many submissions, and a server more for its limited tokens, but they share their declarations. */
-const warnedOfList = new WeakSet<object>()
 
 const isFlat = (payload: unknown): payload is Record<string, unknown> =>
   isRecord(payload) &&
@@ -109,15 +107,15 @@ export class SoughtValues {
 
   /** For a store without schemas. It only warns, because other events of the fact may have a single value there. */
   warnOfLists(fact: string, payload: unknown): void {
+    // A store has many submissions, and a server more for its limited tokens, but they share their declarations.
     const owner = this.#declarations ?? this
-    if (this.isEmpty || warnedOfList.has(owner)) return
+    if (this.isEmpty || hasWarned(owner, 'list')) return
     let value = payload
     for (const filter of this.#filters) {
       if (filter.payload === undefined || !isOnlyFor(filter, fact)) continue
       if (isRawJson(value)) value = parsedForLists(value.rawJSON)
       const path = pathToList(filter.payload, value)
-      if (!path) continue
-      warnedOfList.add(owner)
+      if (!path || !isFirstWarningOf(owner, 'list')) continue
       warn('TETRALOG_FILTER', `In '${fact}' events, ${memberPath('payload', path)} ${IS_LIST}.`)
       return
     }

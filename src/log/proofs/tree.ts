@@ -1,4 +1,4 @@
-// Guards access to the Merkle tree in the writer.
+// Controls access to the Merkle tree in the writer.
 import { CodedError } from '../../base/errors.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { WriterContext } from '../context.js'

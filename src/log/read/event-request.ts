@@ -1,9 +1,9 @@
 // Builds the requests of reads that return events.
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
+import { attachKeys, withholdKeys } from '../personal/read/event-keys.js'
 import type { DecodedBatch } from './batch.js'
 import { decodeEvents } from './event.js'
-import { attachKeys, withholdKeys } from './event-keys.js'
 import type { CheckedFilter } from './filter.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'

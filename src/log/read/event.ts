@@ -15,11 +15,17 @@ import type {
   Upcast,
 } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
-import type { DataKey } from '../codec/envelope.js'
 import { decodeJson, decodeText, parseStored } from '../codec/payload.js'
+import type { DataKey } from '../personal/codec/envelope.js'
+import { noteUse } from '../personal/read/key-use.js'
+import {
+  decryptedContent,
+  decryptedPayload,
+  opensAt,
+  subjectAt,
+  WITHHELD,
+} from '../personal/read/payloads.js'
 import { type BatchSource, batchOf, type DecodedBatch, type EventBatch } from './batch.js'
-import { decryptedContent, decryptedPayload, opensAt, subjectAt, WITHHELD } from './encrypted.js'
-import { noteUse } from './key-use.js'
 
 const UNREAD = Symbol('unread')
 

@@ -47,7 +47,7 @@ function writeExtension(
 
 export function writeFilter(packer: Packer, filter: CheckedFilter): void {
   const { entity, scope, tags, payload, metadata, id } = filter
-  // A range without bounds matches every event. It is dropped, so that the engine's guard against deleting everything
+  // A range without bounds matches every event. It is dropped, so that the engine's check against deleting everything
   // sees that.
   const clock = (filter.clock?.from ?? filter.clock?.to ?? filter.clock?.before) && filter.clock
   const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined

@@ -14,7 +14,8 @@ import type {
   Query,
   RecordedEvent,
 } from '../../types/index.js'
-import { refuseMissed } from './encrypted-fields.js'
+import { refuseMissed } from '../personal/read/encrypted-fields.js'
+import type { MixedField } from '../personal/read/mixed-fields.js'
 import { eventRequest } from './event-request.js'
 import {
   type CheckedFilter,
@@ -24,7 +25,6 @@ import {
   checkTagList,
 } from './filter.js'
 import { type InspectArguments, shown, shownFilters } from './inspection.js'
-import type { MixedField } from './mixed-fields.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'

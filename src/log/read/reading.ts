@@ -12,7 +12,7 @@ import { NotAwaited } from '../../base/not-awaited.js'
 import { rejectTraced } from '../../base/rejection.js'
 import { channels, TracedRead } from '../../base/telemetry.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import type { NativeRead } from '../../native/binding.js'
+import type { EngineRead } from '../../native/binding.js'
 import type { Reading, Reducer } from '../../types/index.js'
 import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
 import { type InspectArguments, shown } from './inspection.js'
@@ -49,7 +49,7 @@ type Resolve = (value?: PromiseLike<never>) => void
 export class Cursor<T> implements WaitingRead {
   readonly #request: ReadRequest<T>
   readonly #limit: number | undefined
-  #native: NativeRead | undefined
+  #native: EngineRead | undefined
   // Obtained before the read begins, so that it covers everything that the events can refer to.
   #shared: BatchSource | undefined
   #source: BatchSource | undefined
@@ -246,7 +246,7 @@ export class Cursor<T> implements WaitingRead {
     return turns === undefined ? (step(false) as Promise<R>) : turns.run(step)
   }
 
-  #next(native: NativeRead): Promise<Uint8Array | null> {
+  #next(native: EngineRead): Promise<Uint8Array | null> {
     const step = () => this.#inTurn((isCold) => native.next(isCold))
     return this.#shared?.during?.(step) ?? step()
   }
@@ -258,13 +258,13 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /** Continues a native read that was already started for this request. */
-  adopt(native: NativeRead): this {
+  adopt(native: EngineRead): this {
     this.#native = native
     return this
   }
 
   /** Starts from a batch that arrived with another response. `rest` reads the remainder, unless that batch is the last. */
-  beginWith(batch: DecodedBatch<T>, rest?: NativeRead): this {
+  beginWith(batch: DecodedBatch<T>, rest?: EngineRead): this {
     this.#native = rest
     // The read has begun, so it must not begin again after an error.
     this.#source = this.#request.session.source
@@ -335,7 +335,7 @@ export class Cursor<T> implements WaitingRead {
     if (waiter !== undefined) rejectTraced(waiter, error)
   }
 
-  #askOnce<R>(call: (native: NativeRead) => Promise<R>): Promise<R> {
+  #askOnce<R>(call: (native: EngineRead) => Promise<R>): Promise<R> {
     return this.#ask(call, (value) => {
       this.cancel()
       return value
@@ -365,7 +365,7 @@ export class Cursor<T> implements WaitingRead {
     return this.#request.session.hasSelfContainedBatches ? asSelfContained(spec) : spec
   }
 
-  #begin(): NativeRead {
+  #begin(): EngineRead {
     this.#check()
     this.#shared ??= this.#request.session.source
     try {
@@ -378,7 +378,7 @@ export class Cursor<T> implements WaitingRead {
 
   /** Waits for a call of the engine's read. */
   #ask<V, R>(
-    call: (native: NativeRead) => Promise<V>,
+    call: (native: EngineRead) => Promise<V>,
     map: (value: V) => R | Promise<R>,
   ): Promise<R> {
     return this.#wait(() => {
@@ -419,7 +419,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /** If the read failed on a position that came from another node, waits for this node to catch up and restarts it. */
-  async #askAgain<V>(call: (native: NativeRead) => Promise<V>, error: unknown): Promise<V> {
+  async #askAgain<V>(call: (native: EngineRead) => Promise<V>, error: unknown): Promise<V> {
     const { session } = this.#request
     if (!isAheadOfNode(session, error)) throw error
     await session.catchUp?.()
@@ -439,7 +439,7 @@ export class Cursor<T> implements WaitingRead {
 }
 
 /** Returns the source for a read's events. Once any of them needs its previous link, later batches include these links. */
-function sourceOf(source: BatchSource, native: NativeRead | undefined): BatchSource {
+function sourceOf(source: BatchSource, native: EngineRead | undefined): BatchSource {
   if (native === undefined) return source
   return {
     texts: source.texts,

@@ -6,11 +6,11 @@ import { lendSlab, type NativeSource, type NativeStore } from '../../native/bind
 import type { Engine } from '../../native/engine.js'
 import type { Checkpoint, Upcast } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
-import type { DataKeys } from '../codec/envelope.js'
+import type { DataKeys } from '../personal/codec/envelope.js'
+import type { KnownDeclarations } from '../personal/read/known-declarations.js'
+import type { PersonalData } from '../personal/read/personal-data.js'
 import type { BatchSource } from './batch.js'
 import { Health } from './health.js'
-import type { KnownDeclarations } from './known-declarations.js'
-import type { PersonalData } from './personal.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
 import type { RequiredFields } from './required-fields.js'
@@ -144,8 +144,8 @@ export class Session {
    * Returns a function that throws ERR_CHECKPOINT_DIVERGED if the log has been replaced since this call, as by a restore. Work of
    * several steps calls it between them, so that it does not mix two histories.
    */
-  guardLog(): () => void {
-    return this.#native.guardLog?.() ?? doNothing
+  pinLog(): () => void {
+    return this.#native.pinLog?.() ?? doNothing
   }
 
   /** The engine. Throws ERR_CLOSED after close(). */

@@ -3,7 +3,7 @@
 
 import { FOREVER_MS } from '../../base/loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
-import type { NativeRead, NativeStore } from '../../native/binding.js'
+import type { EngineRead, NativeStore } from '../../native/binding.js'
 
 /** A follower that waits. */
 export interface Waiter {
@@ -19,7 +19,7 @@ export interface Waiter {
    * Ends the wait. Nothing matches up to `upTo`, and `hasEvents` says whether something does after it. `read` is set if
    * a read of those events has already been started.
    */
-  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void
+  wake(upTo: number, hasEvents: boolean, read?: EngineRead): void
 }
 
 export interface WakeUps {

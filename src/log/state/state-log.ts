@@ -289,7 +289,7 @@ export class StateLog {
    * the prefix as its name.
    */
   async *find(kind: StateKind, prefix: string): AsyncGenerator<readonly ListedEntry[], void> {
-    const refuseOtherLog = this.#session.guardLog()
+    const refuseOtherLog = this.#session.pinLog()
     let after: string | undefined
     do {
       this.#session.refuseIfClosed()

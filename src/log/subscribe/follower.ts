@@ -6,10 +6,10 @@ import { fromNative, isBucketUnavailable, isWriterUnavailable } from '../../base
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { wait } from '../../base/platform.js'
 import { isThenable } from '../../base/thenable.js'
-import type { NativeRead } from '../../native/binding.js'
+import type { EngineRead } from '../../native/binding.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
 import { positionOf } from '../codec/checkpoint.js'
-import { isVaultError } from '../codec/envelope.js'
+import { isVaultError } from '../personal/codec/envelope.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import { eventRequest, selectionOf } from '../read/event-request.js'
 import type { CheckedFilter } from '../read/filter.js'
@@ -97,7 +97,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   /** Whether a compaction replaced files during the current read. */
   #mustRelease = false
   readonly #removeHolder: () => void
-  readonly #endGuard: (() => void) | undefined
+  readonly #stopWatching: (() => void) | undefined
   /** Set once a declaration of personal data has made the filters miss events. */
   #outdated: unknown
   /** Set from a change of the filters until the read or wait that used the earlier ones has been given up. */
@@ -123,7 +123,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#select = selectionOf<E>(session, filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
-    this.#endGuard = session.declarations?.guard(
+    this.#stopWatching = session.declarations?.watchFilters(
       filters,
       (renamed) => {
         this.filters = renamed
@@ -251,7 +251,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#endCursor()
     this.#stopWaiting()
     this.#removeHolder()
-    this.#endGuard?.()
+    this.#stopWatching?.()
     this.#session.health.resume(this)
   }
 
@@ -289,7 +289,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     if (position > positionOf(this.#checkpoint)) this.#checkpoint = position
   }
 
-  wake(upTo: number, hasEvents: boolean, read?: NativeRead): void {
+  wake(upTo: number, hasEvents: boolean, read?: EngineRead): void {
     this.#passTo(upTo)
     if (read !== undefined) this.#cursor = new Cursor(this.#request).adopt(read)
     const endWait = this.#endWait

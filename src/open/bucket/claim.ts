@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hostname } from '../../base/platform.js'
-import type { Claim } from '../../bucket/admission.js'
+import type { PrefixClaim } from '../../bucket/admission.js'
 import type { Holder } from '../../bucket/lease.js'
 import { hashOf } from '../../cluster/items.js'
 import { directoryIdOf } from '../../cluster/node-id.js'
@@ -23,7 +23,7 @@ export async function claimOf(
   path: string,
   record: BucketRecord | undefined,
   url: string,
-): Promise<Omit<Claim, 'isNode' | 'isCommand'>> {
+): Promise<Omit<PrefixClaim, 'isNode' | 'isCommand'>> {
   const recorded = (!record?.isPending && record?.url) || undefined
   return {
     holder: await leaseHolderOf(path),

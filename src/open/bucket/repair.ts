@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
-import type { Selection } from '../../bucket/download.js'
+import type { FileSelection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import {
   BUCKET_FILE,
@@ -102,7 +102,7 @@ export async function repairFromBucket(
   }
 }
 
-function damagedFiles({ damage }: RepairReport): Selection {
+function damagedFiles({ damage }: RepairReport): FileSelection {
   const ofLog = damage.filter(({ file }) => file === undefined)
   return {
     segments: [...new Set(ofLog.map(({ segment }) => segment))],

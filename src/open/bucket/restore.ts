@@ -10,7 +10,7 @@ import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
 import { optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
-import type { Selection } from '../../bucket/download.js'
+import type { FileSelection } from '../../bucket/download.js'
 import type { Point, RestoredPoint } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { AsOf } from '../../bucket/plan.js'
@@ -93,7 +93,7 @@ export async function restorePoints(
 export const fetchSegments = (
   location: BucketLocation,
   folder: string,
-  selection: Selection,
+  selection: FileSelection,
   controls: RestoreControls,
 ): Promise<string[]> =>
   withThread(location, controls, ({ worker }) => worker.link.call('fetch', { folder, selection }))

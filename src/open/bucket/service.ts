@@ -1,18 +1,20 @@
 // What a bucket's thread does for its parent. It uploads an open store, reads its cold segments, or restores a store.
+
 import { bucketError, closed, isBucketConflict } from '../../base/errors.js'
-import { Link, type Port } from '../../base/loop/link.js'
+import { Link, type LinkPort } from '../../base/loop/link.js'
 import { now, wait } from '../../base/platform.js'
-import { Admission, type Claim } from '../../bucket/admission.js'
+import { isFirstWarningOf } from '../../base/warnings.js'
+import { PrefixCheck, type PrefixClaim } from '../../bucket/admission.js'
 import type { Bucket } from '../../bucket/backends/bucket.js'
 import { endFileCalls } from '../../bucket/backends/file-calls.js'
 import { openBucket } from '../../bucket/backends/open.js'
 import { serveColdReads } from '../../bucket/cold-reads.js'
 import { copyTo } from '../../bucket/copy.js'
-import { Download, type Selection } from '../../bucket/download.js'
+import { Download, type FileSelection } from '../../bucket/download.js'
 import type { RestoredPoint } from '../../bucket/format.js'
-import { History } from '../../bucket/history.js'
+import { BucketHistory } from '../../bucket/history.js'
 import { leaseAfter, randomId } from '../../bucket/keys.js'
-import { awaitFreeLease, greatestLease, type Holder, Lease } from '../../bucket/lease.js'
+import { awaitFreeLease, greatestLease, HeldLease, type Holder } from '../../bucket/lease.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import {
   type AsOf,
@@ -59,7 +61,7 @@ export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
 }
 
 /** The claim of a store that is open for reading. */
-interface ReaderClaim extends Claim, Pick<UploadSettings, 'key' | 'store'> {}
+interface ReaderClaim extends PrefixClaim, Pick<UploadSettings, 'key' | 'store'> {}
 
 interface Takeover extends ReaderClaim {
   readonly dryRun: boolean
@@ -69,13 +71,12 @@ export class BucketService {
   readonly #link: Link<BucketParent>
   readonly #opening: Promise<Bucket>
   readonly #stop = new AbortController()
-  readonly #warned = new Set<string>()
   #engine: NativeStore | undefined
   /** Calls may arrive while the bucket is still opening, and must not be answered without the uploader. */
   #uploading: Promise<Uploader> | undefined
-  #lease: Lease | undefined
+  #lease: HeldLease | undefined
 
-  constructor(parent: Port, location: BucketLocation) {
+  constructor(parent: LinkPort, location: BucketLocation) {
     this.#link = new Link<BucketParent>(parent, this)
     this.#link.notify('started', undefined)
     this.#opening = openBucket(location)
@@ -172,7 +173,7 @@ export class BucketService {
   /** Takes the lease for an empty directory, keeps renewing it, and returns its id. */
   async takeLease(holder: Holder): Promise<string> {
     const { signal } = this.#stop
-    this.#lease = await Lease.take(
+    this.#lease = await HeldLease.take(
       await this.#opening,
       holder,
       await this.#awaitFreeLease(holder),
@@ -189,7 +190,7 @@ export class BucketService {
     const engine = this.#attach(key)
     const isOutdated = async (): Promise<boolean> => {
       const lease = await greatestLease(history.bucket, history.signal)
-      const admission = await Admission.read(history, claim, lease)
+      const admission = await PrefixCheck.read(history, claim, lease)
       const moment = await Moment.of(engine, store)
       moment.release()
       return admission.isOutdated(moment)
@@ -235,7 +236,13 @@ export class BucketService {
     return this.#restore(asOf, (plan) => download.restore(plan))
   }
 
-  async fetch({ folder, selection }: { readonly folder: string; readonly selection: Selection }) {
+  async fetch({
+    folder,
+    selection,
+  }: {
+    readonly folder: string
+    readonly selection: FileSelection
+  }) {
     const download = new Download(folder, { selection })
     await this.#transfer(undefined, (plan) => download.fetch(plan))
     return download.names
@@ -265,8 +272,7 @@ export class BucketService {
   }
 
   readonly #warn = (message: string): void => {
-    if (!this.#warned.has(message)) this.#link.notify('warn', message)
-    this.#warned.add(message)
+    if (isFirstWarningOf(this, 'bucket', message)) this.#link.notify('warn', message)
   }
 
   #attach(key: string): NativeStore {
@@ -274,8 +280,8 @@ export class BucketService {
     return this.#engine
   }
 
-  async #history(): Promise<History> {
-    return new History(await this.#opening, this.#stop.signal)
+  async #history(): Promise<BucketHistory> {
+    return new BucketHistory(await this.#opening, this.#stop.signal)
   }
 
   /** Warns about the reason for a wait, which would otherwise look like a hang. */

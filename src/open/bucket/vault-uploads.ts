@@ -1,6 +1,6 @@
 // Uploads a vault whenever a store that depends on it is about to upload.
 import { bucketReason, hasCode } from '../../base/errors.js'
-import { warn } from '../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { newestPosition } from '../../log/read/session.js'
 import { uploadStore } from '../../log/upload.js'
@@ -8,7 +8,7 @@ import { isLoopback } from '../serve-options.js'
 import { openVaultChannel, type VaultChannel } from './vault-channel.js'
 
 export function serveVaultUploads(vault: StoreContext): VaultChannel {
-  let [uploaded, hasWarned] = [Number.NaN, false]
+  let uploaded = Number.NaN
   const upload = async (): Promise<void> => {
     // Skip an unchanged vault: most writes need no new key, and each upload costs a request.
     const head = await newestPosition(vault.session)
@@ -17,8 +17,8 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
       const hasNoBucket = bucketReason(error) === 'unconfigured'
       // A client that is not allowed to upload the vault cannot create keys in it either.
       if (!hasNoBucket && !hasCode(error, 'ERR_FORBIDDEN')) throw error
-      if (hasNoBucket && !hasWarned && isOnThisMachine(vault)) warnOfLocalVault()
-      hasWarned = true
+      if (hasNoBucket && isOnThisMachine(vault) && isFirstWarningOf(upload, 'local vault'))
+        warnOfLocalVault()
     })
     uploaded = head
   }

@@ -7,7 +7,7 @@ import type { Permission } from '../../base/permissions.js'
 import { dateNow } from '../../base/platform.js'
 import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import type { Restriction } from './restriction.js'
-import type { SignedTokens, Verdict } from './signed-tokens.js'
+import type { SignedTokens, TokenVerdict } from './signed-tokens.js'
 import { cookieValueOf, SIGNED_TOKEN, type Tokens } from './tokens.js'
 
 /** The parts of a request that identify its caller. */
@@ -147,7 +147,7 @@ export class Access {
     return unauthenticated('The server does not know the token: use one that it has')
   }
 
-  #ofVerdict(verdict: Verdict): Caller {
+  #ofVerdict(verdict: TokenVerdict): Caller {
     if (typeof verdict === 'string')
       return unauthenticated(`The signed token is refused: ${verdict}`)
     if (verdict.expiresAt <= dateNow()) return EXPIRED

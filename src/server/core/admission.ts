@@ -4,7 +4,7 @@ import { PERMISSIONS, type Permission } from '../../base/permissions.js'
 import { clearTimeout, dateNow, setTimeout } from '../../base/platform.js'
 import { Share } from '../../rpc/share.js'
 import { type Access, type Caller, type Credentials, EXPIRED } from './access.js'
-import type { Connection } from './connection.js'
+import type { ServerConnection } from './connection.js'
 import type { Limits } from './limits.js'
 import { stopping, tooMany } from './problem.js'
 
@@ -58,7 +58,7 @@ export class Admission {
   }
 
   /** Verifies a signed token that is not cached. Meanwhile its call counts as anonymous. */
-  async verify(connection: Connection, credentials: Credentials): Promise<Caller> {
+  async verify(connection: ServerConnection, credentials: Credentials): Promise<Caller> {
     const release = this.#reserve(connection, 'anonymous')
     try {
       return await this.#access.verify(credentials)
@@ -69,7 +69,7 @@ export class Admission {
 
   /** Reserves a slot for a call, or throws. A public call has no `caller`. */
   admit(
-    connection: Connection,
+    connection: ServerConnection,
     pool: 'requests' | 'streams',
     credentials: Credentials,
     caller: Caller | undefined,
@@ -121,7 +121,7 @@ export class Admission {
   }
 
   /** `own` is the number of the token's calls in the pool. */
-  #reserve({ isSurplus }: Connection, pool: keyof Load, own = this.load[pool]): () => void {
+  #reserve({ isSurplus }: ServerConnection, pool: keyof Load, own = this.load[pool]): () => void {
     const [limits, load] = [this.#limits, this.load]
     if (this.#stopping.aborted) throw stopping()
     const full = isSurplus ? 'connections' : !hasRoom(limits[pool], load[pool] + 1, own + 1) && pool

@@ -8,7 +8,7 @@ import { HttpError, refuseSocket } from './problem.js'
 /** How long a closing connection has to flush its last bytes. */
 const CLOSING_MS = 2000
 
-export class Connection {
+export class ServerConnection {
   /** Whether it exceeded the connection limit, and is only kept open so that the client gets an error message. */
   readonly isSurplus: boolean
   /** The caller's IP address. */

@@ -14,17 +14,22 @@ import { invalidArgument } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
-import { Connection } from './connection.js'
+import { ServerConnection } from './connection.js'
 import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
 import { HttpError, refuseSocket } from './problem.js'
 
 /** Handles the requests, WebSockets and HTTP/2 streams that arrive on a port. */
 export interface Responder {
-  request(connection: Connection, request: IncomingMessage, response: ServerResponse): void
-  webSocket(connection: Connection, request: IncomingMessage, socket: Socket, head: Buffer): void
+  request(connection: ServerConnection, request: IncomingMessage, response: ServerResponse): void
+  webSocket(
+    connection: ServerConnection,
+    request: IncomingMessage,
+    socket: Socket,
+    head: Buffer,
+  ): void
   stream(
-    connection: Connection,
+    connection: ServerConnection,
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
     rawHeaders: string[],
@@ -49,8 +54,8 @@ export class Port {
   readonly #tls: TlsServer | undefined
   readonly #listeners: Server[] = []
   /** Keyed by address and port, which are all that a TCP socket has in common with the TLS socket that wraps it. */
-  readonly #connections = new Map<string, Connection>()
-  readonly #ofSocket = new WeakMap<object, Connection>()
+  readonly #connections = new Map<string, ServerConnection>()
+  readonly #ofSocket = new WeakMap<object, ServerConnection>()
   readonly #http1
   readonly #http2
   #surplus = 0
@@ -68,7 +73,7 @@ export class Port {
       else this.#startProtocol(connection, socket, socket.alpnProtocol === 'h2')
     })
 
-    const of = (socket: object): Connection => this.#ofSocket.get(socket) as Connection
+    const of = (socket: object): ServerConnection => this.#ofSocket.get(socket) as ServerConnection
     const answer = (request: IncomingMessage, response: ServerResponse): void =>
       responder.request(of(request.socket), request, response)
     const http1Options = {
@@ -188,7 +193,7 @@ export class Port {
     if (isTooMany || socket.remotePort === undefined) return void socket.destroy()
     // An earlier connection with the same address and port must be dead, although that was not noticed yet.
     this.#connections.get(addresses)?.cut()
-    const connection = new Connection(socket, this.#limits, isSurplus)
+    const connection = new ServerConnection(socket, this.#limits, isSurplus)
     this.#connections.set(addresses, connection)
     if (isSurplus) this.#surplus++
     socket.once('close', () => {
@@ -206,7 +211,7 @@ export class Port {
     })
   }
 
-  #startProtocol(connection: Connection, socket: Socket, isHttp2: boolean): void {
+  #startProtocol(connection: ServerConnection, socket: Socket, isHttp2: boolean): void {
     if (isHttp2) return void this.#http2.emit('connection', socket)
     connection.http1 = socket
     this.#ofSocket.set(socket, connection)

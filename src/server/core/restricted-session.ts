@@ -12,7 +12,7 @@ import { Session, type WaitingRead } from '../../log/read/session.js'
 import { readLatest } from '../../log/read/single-events.js'
 import { streamSpec } from '../../log/read/spec.js'
 import type { WakeUps } from '../../log/read/wake-ups.js'
-import type { AddonRead, NativeStore } from '../../native/binding.js'
+import type { NativeRead, NativeStore } from '../../native/binding.js'
 import type { Engine } from '../../native/engine.js'
 import { SPEC_KIND } from '../../native/layouts.js'
 import { OwnDeletions } from './own-deletions.js'
@@ -138,7 +138,7 @@ function withoutNamesInErrors<T extends object>(methods: T): T {
   return methods
 }
 
-const restrictedRead = (read: AddonRead): AddonRead =>
+const restrictedRead = (read: NativeRead): NativeRead =>
   withoutNamesInErrors({
     next: (isCold) => read.next(isCold),
     nextNative: (isCold) => read.nextNative(isCold),
@@ -166,7 +166,7 @@ function restrictedEngine(
       return turns.once(() => search(own))
     }
   return withoutNamesInErrors<Engine>({
-    read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as AddonRead),
+    read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as NativeRead),
     readNow: (spec, out) => addon.readNow(narrowed(spec, packed), out),
     begun: () => restrictedRead(addon.begun()),
     countNow: (spec) => addon.countNow(narrowed(spec, packed)),

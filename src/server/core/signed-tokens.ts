@@ -34,7 +34,7 @@ export interface VerifiedToken extends Claim {
 }
 
 /** A verified token, or the reason why it was refused. */
-export type Verdict = VerifiedToken | string
+export type TokenVerdict = VerifiedToken | string
 
 export class SignedTokens {
   readonly #settings: JwtSettings
@@ -95,7 +95,7 @@ export class SignedTokens {
   }
 
   /** Rejects if the token's key is unknown, and the provider cannot be asked for it. */
-  async verify(token: string, mayFetch = true): Promise<Verdict> {
+  async verify(token: string, mayFetch = true): Promise<TokenVerdict> {
     const cache = this.#cache
     let verified: VerifiedToken
     try {

@@ -8,10 +8,10 @@ import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { indexOfUnsetId } from '../core/repetition.js'
 import { noteAppend } from '../core/unvalidated.js'
-import type { Exchange } from '../grpc/exchange.js'
-import { Writer } from '../grpc/protobuf.js'
+import type { GrpcExchange } from '../grpc/exchange.js'
+import { ProtoWriter } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
-import { appendRequest, type Expected, type ProposedEvent } from './requests.js'
+import { appendRequest, type EventfoldEvent, type EventfoldExpectation } from './requests.js'
 import { canonicalUuid } from './uuids.js'
 
 const MAX_TYPE_BYTES = 256
@@ -24,7 +24,7 @@ const MAX_EVENT_BYTES = 65_462
 const invalid = (message: string): GrpcError => new GrpcError('INVALID_ARGUMENT', message)
 
 /** The checks run in EventfoldDB's order, which decides the status of a request with two faults. */
-export async function append(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+export async function append(store: Store, request: Buffer, exchange: GrpcExchange): Promise<void> {
   const { stream, expected, events } = appendRequest(request)
   const entity = canonicalUuid(stream, 'stream_id')
   if (expected === undefined) {
@@ -45,7 +45,7 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
     : earlierReceipt(store, entity, expected, events, fault))
 
   exchange.session?.saw(receipt.lastPosition)
-  const writer = new Writer()
+  const writer = new ProtoWriter()
   const start = writer.beginMessage()
   writer.uint64(1, receipt.version)
   writer.uint64(2, receipt.lastVersion)
@@ -55,7 +55,11 @@ export async function append(store: Store, request: Buffer, exchange: Exchange):
   await exchange.answer(writer.take())
 }
 
-async function appendEvents(store: Store, events: NewEvent[], expect: Expected): Promise<Receipt> {
+async function appendEvents(
+  store: Store,
+  events: NewEvent[],
+  expect: EventfoldExpectation,
+): Promise<Receipt> {
   noteAppend()
   const receipt = await store.append(events, { expect })
   const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
@@ -65,7 +69,7 @@ async function appendEvents(store: Store, events: NewEvent[], expect: Expected):
   )
 }
 
-function refuseSameIds(events: readonly ProposedEvent[]): void {
+function refuseSameIds(events: readonly EventfoldEvent[]): void {
   const seen = new Set<string>()
   for (const [index, { id }] of events.entries()) {
     if (seen.has(id)) {
@@ -75,7 +79,7 @@ function refuseSameIds(events: readonly ProposedEvent[]): void {
   }
 }
 
-function faultOf(events: readonly ProposedEvent[]): GrpcError | undefined {
+function faultOf(events: readonly EventfoldEvent[]): GrpcError | undefined {
   for (const [index, { type, metadata, payload }] of events.entries()) {
     const typeBytes = Buffer.byteLength(type)
     if (typeBytes === 0 || typeBytes > MAX_TYPE_BYTES || type.includes('\0')) {
@@ -100,8 +104,8 @@ function faultOf(events: readonly ProposedEvent[]): GrpcError | undefined {
 async function earlierReceipt(
   store: Store,
   entity: string,
-  expected: Expected,
-  events: readonly ProposedEvent[],
+  expected: EventfoldExpectation,
+  events: readonly EventfoldEvent[],
   fault: GrpcError,
 ): Promise<Receipt> {
   try {
@@ -119,7 +123,7 @@ async function earlierReceipt(
 }
 
 /** Payload and metadata keep their exact bytes. Valid JSON is marked as JSON, so that filters and other readers can use it. */
-function newEvent(entity: string, { id, type, metadata, payload }: ProposedEvent): NewEvent {
+function newEvent(entity: string, { id, type, metadata, payload }: EventfoldEvent): NewEvent {
   return {
     entity,
     id,

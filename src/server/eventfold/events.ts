@@ -1,11 +1,11 @@
 // Encodes stored events as EventfoldDB's RecordedEvent message.
 import { storedBytes } from '../../log/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { delimitedSize, uint64Size, type Writer } from '../grpc/protobuf.js'
+import { delimitedSize, type ProtoWriter, uint64Size } from '../grpc/protobuf.js'
 import { UUID_LENGTH } from './uuids.js'
 
 /** Writes an event of a stream as field 1, where all responses have it. Payload and metadata are the stored bytes. */
-export function writeEvent(writer: Writer, event: RecordedEvent): void {
+export function writeEvent(writer: ProtoWriter, event: RecordedEvent): void {
   const { payload, metadata } = storedBytes(event)
   const { fact, version, position } = event
   const factLength = Buffer.byteLength(fact)

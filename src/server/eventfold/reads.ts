@@ -2,9 +2,9 @@
 // clients would mistake a truncated result for the whole.
 import type { Store } from '../../store.js'
 import type { SessionRequest } from '../core/session-reads.js'
-import type { Exchange } from '../grpc/exchange.js'
+import type { GrpcExchange } from '../grpc/exchange.js'
 import { plainRequest } from '../grpc/plain-request.js'
-import { delimitedSize, PREFIX_BYTES, uint64Size, Writer } from '../grpc/protobuf.js'
+import { delimitedSize, PREFIX_BYTES, ProtoWriter, uint64Size } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
 import { writeEvent } from './events.js'
 import { canonicalUuid, isStream, UUID_LENGTH } from './uuids.js'
@@ -25,7 +25,11 @@ export async function beforeStreamRead(
   if (session.isStale) session.refuseIfStale((await store.version(entity)) < from - 1)
 }
 
-export async function readStream(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+export async function readStream(
+  store: Store,
+  request: Buffer,
+  exchange: GrpcExchange,
+): Promise<void> {
   const { name, from, count } = plainRequest(request, 'name', 'from', 'count')
   const entity = canonicalUuid(name, 'stream_id')
   if (exchange.session) await beforeStreamRead(store, exchange.session, entity, from)
@@ -41,7 +45,11 @@ export async function readStream(store: Store, request: Buffer, exchange: Exchan
   await answer.send()
 }
 
-export async function readAll(store: Store, request: Buffer, exchange: Exchange): Promise<void> {
+export async function readAll(
+  store: Store,
+  request: Buffer,
+  exchange: GrpcExchange,
+): Promise<void> {
   const { from, count } = plainRequest(request, 'from', 'count')
   await exchange.session?.beforeRead(from - 1)
   const answer = new BoundedResponse(exchange, READ_LESS)
@@ -72,7 +80,7 @@ export async function readAll(store: Store, request: Buffer, exchange: Exchange)
 export async function listStreams(
   store: Store,
   request: Buffer,
-  exchange: Exchange,
+  exchange: GrpcExchange,
 ): Promise<void> {
   plainRequest(request)
   await exchange.session?.beforeRead()
@@ -97,12 +105,12 @@ export async function listStreams(
 
 /** A response message that is built batch by batch, within the limits for its size and for the server's memory. */
 class BoundedResponse {
-  readonly writer = new Writer()
+  readonly writer = new ProtoWriter()
   readonly #start = this.writer.beginMessage()
-  readonly #exchange: Exchange
+  readonly #exchange: GrpcExchange
   readonly #advice: string
 
-  constructor(exchange: Exchange, advice: string) {
+  constructor(exchange: GrpcExchange, advice: string) {
     this.#exchange = exchange
     this.#advice = advice
   }

@@ -15,9 +15,9 @@ const Request = message({
   ],
 })
 
-export type Expected = 'any' | 'none' | number
+export type EventfoldExpectation = 'any' | 'none' | number
 
-export interface ProposedEvent {
+export interface EventfoldEvent {
   id: string
   type: string
   metadata: Buffer
@@ -26,8 +26,8 @@ export interface ProposedEvent {
 
 export interface AppendRequest {
   stream: string
-  expected: Expected | undefined
-  readonly events: ProposedEvent[]
+  expected: EventfoldExpectation | undefined
+  readonly events: EventfoldEvent[]
 }
 
 /** Decodes a request. Missing strings and bytes are empty. */

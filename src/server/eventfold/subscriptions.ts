@@ -6,10 +6,10 @@ import { isAtEnd } from '../../log/subscribe/subscription.js'
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
-import type { Exchange } from '../grpc/exchange.js'
+import type { GrpcExchange } from '../grpc/exchange.js'
 import { PIECE_BYTES } from '../grpc/limits.js'
 import { plainRequest } from '../grpc/plain-request.js'
-import { Writer } from '../grpc/protobuf.js'
+import { ProtoWriter } from '../grpc/protobuf.js'
 import { cutOff, stopping } from '../grpc/status.js'
 import { writeEvent } from './events.js'
 import { beforeStreamRead } from './reads.js'
@@ -18,7 +18,7 @@ import { canonicalUuid, isStream } from './uuids.js'
 export async function subscribeAll(
   store: Store,
   request: Buffer,
-  exchange: Exchange,
+  exchange: GrpcExchange,
 ): Promise<void> {
   const { from } = plainRequest(request, 'from')
   exchange.whenStopping(() => exchange.fail(stopping()))
@@ -32,7 +32,7 @@ export async function subscribeAll(
 export async function subscribeStream(
   store: Store,
   request: Buffer,
-  exchange: Exchange,
+  exchange: GrpcExchange,
 ): Promise<void> {
   const { name, from } = plainRequest(request, 'name', 'from')
   const entity = canonicalUuid(name, 'stream_id')
@@ -53,7 +53,7 @@ async function positionOf(store: Store, entity: string, version: number): Promis
 /** Sends events as fast as a subscriber takes them. */
 class Feed {
   readonly #store: Store
-  readonly #exchange: Exchange
+  readonly #exchange: GrpcExchange
   readonly #filter: Filter | undefined
   readonly #isWanted: (event: RecordedEvent) => boolean
   /** The position after the last event that was sent or skipped. */
@@ -62,7 +62,7 @@ class Feed {
 
   constructor(
     store: Store,
-    exchange: Exchange,
+    exchange: GrpcExchange,
     filter: Filter | undefined,
     isWanted: (event: RecordedEvent) => boolean,
     start: number,
@@ -92,7 +92,7 @@ class Feed {
   async #followUntilStalled(isTaken: IsTaken): Promise<void> {
     const options = { from: this.#next, signal: this.#exchange.signal }
     const subscription = this.#store.subscribe(this.#filter, options)
-    const writer = new Writer()
+    const writer = new ProtoWriter()
     const isSent = async (): Promise<boolean> =>
       (await isTaken(this.#exchange.send(writer.take()))) && !this.#exchange.isOver
     for await (const events of subscription.batches()) {

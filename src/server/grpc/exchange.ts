@@ -12,7 +12,7 @@ import type { Restriction } from '../core/restriction.js'
 import type { SessionReads, SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
 import { cutShort, Frames } from './frames.js'
-import { type Limits, PIECE_BYTES } from './limits.js'
+import { type GrpcLimits, PIECE_BYTES } from './limits.js'
 import { GrpcError, grpcErrorOf, stopping, trailersOf } from './status.js'
 
 const HEADERS = {
@@ -26,8 +26,8 @@ const OK = { 'grpc-status': '0' }
 const LONGEST_TIMER_MS = 2 ** 31 - 1
 
 /** What the calls of a service have in common. */
-export interface Shared {
-  readonly limits: Limits
+export interface GrpcContext {
+  readonly limits: GrpcLimits
   readonly memory: MemoryBudget
   readonly gate: AcceptGate
   /** Set on a cluster node. */
@@ -35,8 +35,8 @@ export interface Shared {
   isStopping: boolean
 }
 
-export class Exchange {
-  readonly shared: Shared
+export class GrpcExchange {
+  readonly shared: GrpcContext
   readonly headers: IncomingHttpHeaders
   /** The caller's permission, if its token was checked. */
   right: Permission | undefined
@@ -69,7 +69,7 @@ export class Exchange {
   constructor(
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
-    shared: Shared,
+    shared: GrpcContext,
     share?: Share,
   ) {
     this.headers = headers

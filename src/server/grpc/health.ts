@@ -5,10 +5,10 @@ import { pause } from '../../base/platform.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import { troubleOf } from '../core/readiness.js'
-import type { Exchange } from './exchange.js'
-import type { Method, MethodTable } from './methods.js'
+import type { GrpcExchange } from './exchange.js'
+import type { GrpcMethod, MethodTable } from './methods.js'
 import { plainRequest } from './plain-request.js'
-import { Writer } from './protobuf.js'
+import { ProtoWriter } from './protobuf.js'
 import { GrpcError, stopping } from './status.js'
 
 const POLL_MS = 1000
@@ -18,7 +18,7 @@ const NOT_SERVING = 2
 /** Returns the health service of a server that has these other services. */
 export function healthOf(services: readonly string[]): MethodTable {
   const known = ['', ...services]
-  const method = (run: (store: Store, exchange: Exchange) => Promise<void>): Method => ({
+  const method = (run: (store: Store, exchange: GrpcExchange) => Promise<void>): GrpcMethod => ({
     needs: 'nothing',
     async run(store, request, exchange) {
       const { name } = plainRequest(request, 'name')
@@ -33,11 +33,11 @@ export function healthOf(services: readonly string[]): MethodTable {
   }
 }
 
-async function check(store: Store, exchange: Exchange): Promise<void> {
+async function check(store: Store, exchange: GrpcExchange): Promise<void> {
   await exchange.answer(response(await isServing(store, exchange)))
 }
 
-async function watch(store: Store, exchange: Exchange): Promise<void> {
+async function watch(store: Store, exchange: GrpcExchange): Promise<void> {
   const onStop = (): void => {
     // A message of one piece is written before send() returns.
     exchange.send(response(false)).catch(() => {})
@@ -57,7 +57,7 @@ async function watch(store: Store, exchange: Exchange): Promise<void> {
   }
 }
 
-async function isServing(store: Store, { shared }: Exchange): Promise<boolean> {
+async function isServing(store: Store, { shared }: GrpcExchange): Promise<boolean> {
   try {
     const { isStuck } = await troubleOf(store)
     return !isStuck && !shared.isStopping
@@ -67,7 +67,7 @@ async function isServing(store: Store, { shared }: Exchange): Promise<boolean> {
 }
 
 function response(isServing: boolean): Buffer {
-  const writer = new Writer()
+  const writer = new ProtoWriter()
   const start = writer.beginMessage()
   writer.uint64(1, isServing ? SERVING : NOT_SERVING)
   writer.endMessage(start)

@@ -28,4 +28,4 @@ export const LIMITS = {
   cutOffMs: SERVER.heartbeatMs,
 }
 
-export type Limits = Readonly<typeof LIMITS>
+export type GrpcLimits = Readonly<typeof LIMITS>

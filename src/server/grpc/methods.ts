@@ -1,6 +1,6 @@
 import type { Permission } from '../../base/permissions.js'
 import type { Store } from '../../store.js'
-import type { Exchange } from './exchange.js'
+import type { GrpcExchange } from './exchange.js'
 
 interface Rules {
   readonly needs: Permission | 'nothing'
@@ -14,22 +14,22 @@ interface WithOneRequest extends Rules {
   /** Whether callers may hold the request back until its headers are acknowledged: see `Exchange.prompt()`. */
   readonly promptsCaller?: boolean
   /** An error that it throws ends the call with the matching status. */
-  readonly run: (store: Store, request: Buffer, exchange: Exchange) => Promise<void>
+  readonly run: (store: Store, request: Buffer, exchange: GrpcExchange) => Promise<void>
 }
 
 export type Requests = AsyncGenerator<Buffer, void>
 
 interface WithManyRequests extends Rules {
-  readonly runStreamed: (store: Store, requests: Requests, exchange: Exchange) => Promise<void>
+  readonly runStreamed: (store: Store, requests: Requests, exchange: GrpcExchange) => Promise<void>
 }
 
-export type Method = WithOneRequest | WithManyRequests
+export type GrpcMethod = WithOneRequest | WithManyRequests
 
 /** The methods of one gRPC service. A method that is not listed cannot be called. */
 export interface MethodTable {
   /** The full name, with its package. */
   readonly service: string
-  readonly methods: Readonly<Record<string, Method>>
+  readonly methods: Readonly<Record<string, GrpcMethod>>
   /** Advice for callers of a method that is not listed. */
   readonly instead?: string
   /** Turns an error into the one that the service's clients expect. */

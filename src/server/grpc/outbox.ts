@@ -1,23 +1,23 @@
 // Queues the responses of a call that several tasks write to.
-import type { Exchange } from './exchange.js'
-import { Writer } from './protobuf.js'
-import type { Message } from './schema.js'
+import type { GrpcExchange } from './exchange.js'
+import { ProtoWriter } from './protobuf.js'
+import type { ProtoMessage } from './schema.js'
 
 /**
  * Messages that are queued during a write are sent together. The queue has no limit of its own, so its owner must watch
  * `bytes`.
  */
 export class Outbox<T> {
-  readonly #exchange: Exchange
-  readonly #type: Message<T>
+  readonly #exchange: GrpcExchange
+  readonly #type: ProtoMessage<T>
   readonly #onSent: () => void
-  readonly #writer = new Writer()
+  readonly #writer = new ProtoWriter()
   #sending = 0
   /** Resolves when the connection has taken everything, or the call is over. */
   drained: Promise<void> = Promise.resolve()
 
   /** `onSent` is called whenever `bytes` has fallen. */
-  constructor(exchange: Exchange, type: Message<T>, onSent: () => void) {
+  constructor(exchange: GrpcExchange, type: ProtoMessage<T>, onSent: () => void) {
     this.#exchange = exchange
     this.#type = type
     this.#onSent = onSent

@@ -1,6 +1,6 @@
 // Decodes requests that have only a name and numbers. A missing field is 0 or empty. If a field occurs twice, the last value
 // wins.
-import { Reader } from './protobuf.js'
+import { ProtoReader } from './protobuf.js'
 
 /** `name` is that of a stream, or of a service. */
 export interface PlainRequest {
@@ -12,7 +12,7 @@ export interface PlainRequest {
 /** Reads a request whose fields are these, numbered from 1. */
 export function plainRequest(bytes: Buffer, ...fields: (keyof PlainRequest)[]): PlainRequest {
   const request = { name: '', from: 0, count: 0 }
-  const reader = new Reader(bytes)
+  const reader = new ProtoReader(bytes)
   while (reader.next()) {
     const field = fields[reader.field - 1]
     if (field === undefined) reader.skip()

@@ -42,7 +42,7 @@ export class NotUtf8 extends GrpcError {
 }
 
 /** Reads the fields of an untrusted message. Every length is checked, and every step consumes at least one byte. */
-export class Reader {
+export class ProtoReader {
   /** The number of the field that `next()` moved to. */
   field = 0
   readonly #bytes: Buffer
@@ -115,10 +115,10 @@ export class Reader {
     return true
   }
 
-  message(): Reader {
+  message(): ProtoReader {
     this.#expect(DELIMITED)
     const start = this.#advance(this.#varint())
-    return new Reader(this.#bytes, start, this.#at)
+    return new ProtoReader(this.#bytes, start, this.#at)
   }
 
   /** Skips the value of an unknown field, which a newer client may send. */
@@ -183,7 +183,7 @@ export function delimitedSize(length: number): number {
 }
 
 /** Writes fields into a growing buffer. Zero and empty values are written too, which every decoder accepts. */
-export class Writer {
+export class ProtoWriter {
   #bytes = NO_BYTES
   #at = 0
 

@@ -1,6 +1,6 @@
 // Declares protobuf messages as tables of fields, from which their TypeScript types are inferred. Unlike generated code, the
 // decoder limits the list lengths, the depth and the number of fields of an untrusted message while it reads it.
-import { Reader, Writer } from './protobuf.js'
+import { ProtoReader, ProtoWriter } from './protobuf.js'
 import { GrpcError } from './status.js'
 
 /** Enough for the largest append, with five properties on each event. */
@@ -14,15 +14,15 @@ export interface Allowance {
 }
 
 export interface Type<T> {
-  read(reader: Reader, left: Allowance): T
-  write(writer: Writer, field: number, value: T): void
+  read(reader: ProtoReader, left: Allowance): T
+  write(writer: ProtoWriter, field: number, value: T): void
 }
 
-export interface Message<T> extends Type<T> {
+export interface ProtoMessage<T> extends Type<T> {
   decode(bytes: Buffer): T
   encode(value: T): Buffer
   /** Writes the value with gRPC's length prefix. */
-  frame(value: T, writer?: Writer): Writer
+  frame(value: T, writer?: ProtoWriter): ProtoWriter
 }
 
 export type ValueOf<T> = T extends Type<infer V> ? V : never
@@ -32,7 +32,7 @@ type Field = readonly [number: number, type: Type<unknown>, max?: number]
 type Fields = Readonly<Record<string, Field>>
 
 /** A missing field is undefined. If a field that is not repeated occurs twice, the last value wins. */
-export type Values<F extends Fields> = {
+export type FieldValues<F extends Fields> = {
   -readonly [K in keyof F]?:
     | (F[K]['length'] extends 3 ? ValueOf<F[K][1]>[] : ValueOf<F[K][1]>)
     | undefined
@@ -42,13 +42,13 @@ export const tooMany = (what: string): GrpcError =>
   new GrpcError('INVALID_ARGUMENT', `The request has more than ${what}: send less in one call.`)
 
 /** Goes to the next field, and counts it. Returns false at the end. */
-export function nextField(reader: Reader, left: Allowance): boolean {
+export function nextField(reader: ProtoReader, left: Allowance): boolean {
   if (!reader.next()) return false
   if (--left.fields < 0) throw tooMany(`${MAX_FIELDS} fields`)
   return true
 }
 
-export function message<const F extends Fields>(fields: F): Message<Values<F>> {
+export function message<const F extends Fields>(fields: F): ProtoMessage<FieldValues<F>> {
   const all = Object.entries(fields).map(([name, [number, type, max]]) => ({
     name,
     number,
@@ -57,7 +57,7 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
   }))
   const byNumber = new Map(all.map((field) => [field.number, field]))
 
-  function readFields(reader: Reader, left: Allowance): Values<F> {
+  function readFields(reader: ProtoReader, left: Allowance): FieldValues<F> {
     if (--left.depth < 0) throw tooMany(`${MAX_DEPTH} levels`)
     const values: Record<string, unknown> = {}
     while (nextField(reader, left)) {
@@ -73,10 +73,10 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
       }
     }
     left.depth++
-    return values as Values<F>
+    return values as FieldValues<F>
   }
 
-  function writeFields(writer: Writer, values: Record<string, unknown>): Writer {
+  function writeFields(writer: ProtoWriter, values: Record<string, unknown>): ProtoWriter {
     for (const { name, number, type, max } of all) {
       const value = values[name]
       if (value === undefined) continue
@@ -92,9 +92,9 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
       const start = writer.beginField(field)
       writeFields(writer, values).endField(start)
     },
-    decode: (bytes) => readFields(new Reader(bytes), { fields: MAX_FIELDS, depth: MAX_DEPTH }),
-    encode: (values) => writeFields(new Writer(), values).take(),
-    frame(values, writer = new Writer()) {
+    decode: (bytes) => readFields(new ProtoReader(bytes), { fields: MAX_FIELDS, depth: MAX_DEPTH }),
+    encode: (values) => writeFields(new ProtoWriter(), values).take(),
+    frame(values, writer = new ProtoWriter()) {
       const start = writer.beginMessage()
       writeFields(writer, values).endMessage(start)
       return writer
@@ -103,7 +103,7 @@ export function message<const F extends Fields>(fields: F): Message<Values<F>> {
 }
 
 /** A message that consists of one oneof. Its value has only the member that came last, or is undefined if there is none. */
-export function oneof<const F extends Fields>(fields: F): Type<Values<F> | undefined> {
+export function oneof<const F extends Fields>(fields: F): Type<FieldValues<F> | undefined> {
   const byNumber = new Map(
     Object.entries(fields).map(([name, [number, type]]) => [number, { name, type }]),
   )
@@ -112,11 +112,11 @@ export function oneof<const F extends Fields>(fields: F): Type<Values<F> | undef
     read(outer, left) {
       const reader = outer.message()
       if (--left.depth < 0) throw tooMany(`${MAX_DEPTH} levels`)
-      let last: Values<F> | undefined
+      let last: FieldValues<F> | undefined
       while (nextField(reader, left)) {
         const field = byNumber.get(reader.field)
         if (field === undefined) reader.skip()
-        else last = { [field.name]: field.type.read(reader, left) } as Values<F>
+        else last = { [field.name]: field.type.read(reader, left) } as FieldValues<F>
       }
       left.depth++
       return last

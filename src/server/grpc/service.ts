@@ -9,11 +9,11 @@ import type { Share } from '../../rpc/share.js'
 import type { Store } from '../../store.js'
 import type { Restriction } from '../core/restriction.js'
 import { SESSION_HEADER } from '../core/session-reads.js'
-import { Exchange, type Shared } from './exchange.js'
+import { type GrpcContext, GrpcExchange } from './exchange.js'
 import { httpRefusal, refuseCompression, timeoutOf } from './headers.js'
 import { healthOf } from './health.js'
 import { PIECE_BYTES } from './limits.js'
-import type { Method, MethodTable } from './methods.js'
+import type { GrpcMethod, MethodTable } from './methods.js'
 import { GrpcError, grpcErrorOf, stopping } from './status.js'
 
 interface Caller {
@@ -26,23 +26,23 @@ interface Caller {
   readonly store: Store
   readonly share?: Share
   readonly connection: { readonly bytesRead: number; readonly isReused: boolean }
-  readonly onForbidden?: Exchange['onForbidden']
+  readonly onForbidden?: GrpcExchange['onForbidden']
 }
 
 const MAY_BE_WRITTEN = { 'tetralog-written': 'unknown' }
 
 export class GrpcService {
-  readonly #shared: Shared
+  readonly #shared: GrpcContext
   /** By their paths. */
-  readonly #methods = new Map<string, Method>()
+  readonly #methods = new Map<string, GrpcMethod>()
   /** By the names of their services. */
   readonly #tables: ReadonlyMap<string, MethodTable>
-  readonly #open = new Map<ServerHttp2Stream, Exchange>()
+  readonly #open = new Map<ServerHttp2Stream, GrpcExchange>()
   #closing: Promise<void> | undefined
   #onIdle: (() => void) | undefined
 
   /** Serves the tables, and the health service for them. */
-  constructor(tables: readonly MethodTable[], shared: Omit<Shared, 'isStopping'>) {
+  constructor(tables: readonly MethodTable[], shared: Omit<GrpcContext, 'isStopping'>) {
     const all = [...tables, healthOf(servedOf(tables))]
     for (const { service, methods } of all)
       for (const [name, method] of Object.entries(methods))
@@ -67,7 +67,7 @@ export class GrpcService {
     caller: Caller,
   ): Promise<void> {
     if (stream.destroyed) return
-    const exchange = new Exchange(stream, headers, this.#shared, caller.share)
+    const exchange = new GrpcExchange(stream, headers, this.#shared, caller.share)
     exchange.right = caller.right
     exchange.restriction = caller.restriction
     exchange.onForbidden = caller.onForbidden
@@ -121,7 +121,7 @@ export class GrpcService {
     return this.#tables.get(headers[':path']?.split('/')[1] ?? '')
   }
 
-  async #run(exchange: Exchange, headers: IncomingHttpHeaders, caller: Caller): Promise<void> {
+  async #run(exchange: GrpcExchange, headers: IncomingHttpHeaders, caller: Caller): Promise<void> {
     const { store, connection } = caller
     const status = httpRefusal(headers)
     if (status !== undefined) return exchange.refuse(status)

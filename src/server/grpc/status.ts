@@ -21,15 +21,15 @@ export const STATUS = {
   UNAUTHENTICATED: 16,
 } as const
 
-export type Status = keyof typeof STATUS
+export type StatusName = keyof typeof STATUS
 
 /** An error that ends a call, and is sent to the caller unchanged. */
 export class GrpcError extends Error {
-  readonly status: Status
+  readonly status: StatusName
   /** Further trailers. */
   readonly details: Readonly<Record<string, string>>
 
-  constructor(status: Status, message: string, details: Record<string, string> = {}) {
+  constructor(status: StatusName, message: string, details: Record<string, string> = {}) {
     super(message)
     this.details = details
     this.status = status
@@ -40,7 +40,7 @@ export class GrpcError extends Error {
  * Clients reload and retry their decision after FAILED_PRECONDITION, so only a version conflict maps to it. Unlisted codes
  * become INTERNAL.
  */
-const STATUS_BY_CODE: Readonly<Partial<Record<ErrorCode, Status>>> = {
+const STATUS_BY_CODE: Readonly<Partial<Record<ErrorCode, StatusName>>> = {
   ERR_WRONG_EXPECTED_VERSION: 'FAILED_PRECONDITION',
   ERR_ID_CONFLICT: 'INVALID_ARGUMENT',
   ERR_INVALID_ARGUMENT: 'INVALID_ARGUMENT',

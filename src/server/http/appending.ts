@@ -18,12 +18,12 @@ import { admittedConditions } from './conditions.js'
 import { asFailedPrecondition, etagAfter, expectedByHeaders } from './entity-tags.js'
 import { guardedAppender } from './guards.js'
 import { numberOrText } from './parameters.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 const KEY = 'Idempotency-Key'
 export const MAX_KEY_LENGTH = 255
 
-export async function appendEvents(call: Call): Promise<void> {
+export async function appendEvents(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const key = keyOf(exchange.headers['idempotency-key'])
   const incoming = hasCloudEvents(exchange) ? await readCloudEvents(exchange) : undefined
@@ -59,7 +59,7 @@ export async function appendEvents(call: Call): Promise<void> {
 }
 
 /** Prepares an append for the store. Refuses what the store would accept but this caller may not do. */
-export async function admitAppend(call: Call, body: AppendBody): Promise<AppendBody> {
+export async function admitAppend(call: HttpCall, body: AppendBody): Promise<AppendBody> {
   const { events, expect, unless } = body
   if (events.some((event) => isReserved(event?.entity)))
     demand(call.right, 'admin', APPENDING_RESERVED)
@@ -72,7 +72,7 @@ export async function admitAppend(call: Call, body: AppendBody): Promise<AppendB
 /**
  * `root` is the relative path from the route to the root, so that Location stays valid behind a proxy that adds a path prefix.
  */
-export function sendReceipt({ exchange, metrics }: Call, receipt: Receipt, root: string): void {
+export function sendReceipt({ exchange, metrics }: HttpCall, receipt: Receipt, root: string): void {
   exchange.session?.saw(receipt.lastPosition)
   if (receipt.duplicate || receipt.count === 0) exchange.json(200, receipt, etagAfter(receipt))
   else {

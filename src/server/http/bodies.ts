@@ -15,7 +15,7 @@ import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjs
 import { parseExact } from '../../log/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
 import { conditionsOf } from './conditions.js'
-import { type Exchange, SLICE_BYTES } from './exchange.js'
+import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 import { withExactNumbers } from './filters.js'
 import { type ParsedJson, parseLarge, parseSmall } from './parsing.js'
 
@@ -37,7 +37,7 @@ export interface AppendBody {
 
 /** Reads a small JSON object. An empty body counts as `{}`. With `hasFilters`, the numbers in `match` keep all their digits. */
 export async function readObject<K extends string>(
-  exchange: Exchange,
+  exchange: HttpExchange,
   known: readonly K[],
   { limit = SMALL_BODY_BYTES, allowsNull = false, hasFilters = false } = {},
 ): Promise<Fields<K>> {
@@ -57,7 +57,7 @@ export async function readObject<K extends string>(
 }
 
 /** Reads one event, a list, lines, or `{ events, expect, unless, durability }`. Payloads and metadata stay as they are written. */
-export async function readPosted(exchange: Exchange): Promise<AppendBody> {
+export async function readPosted(exchange: HttpExchange): Promise<AppendBody> {
   const body = await exchange.body()
   const owner = exchange.turns
   if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')

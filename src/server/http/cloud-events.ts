@@ -16,7 +16,7 @@ import type { Store } from '../../store.js'
 import type { NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { isNested, readEach } from './bodies.js'
-import { type Exchange, SLICE_BYTES } from './exchange.js'
+import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 import { type ParsedJson, scanInTurns } from './parsing.js'
 
 export const CLOUD_EVENT = 'application/cloudevents+json'
@@ -34,10 +34,10 @@ const mediaTypeOf = (headers: IncomingHttpHeaders): string =>
 const isStructured = (headers: IncomingHttpHeaders): boolean =>
   mediaTypeOf(headers).startsWith('application/cloudevents')
 
-export const hasCloudEvents = ({ headers }: Exchange): boolean =>
+export const hasCloudEvents = ({ headers }: HttpExchange): boolean =>
   'ce-specversion' in headers || isStructured(headers)
 
-export async function readCloudEvents(exchange: Exchange): Promise<ImportedEvent[]> {
+export async function readCloudEvents(exchange: HttpExchange): Promise<ImportedEvent[]> {
   const { headers } = exchange
   if (!isStructured(headers)) return [await readBinary(exchange, await exchange.body())]
   const type = mediaTypeOf(headers)
@@ -82,7 +82,7 @@ function incomingOf(
   }
 }
 
-async function readBinary({ headers, turns }: Exchange, body: Buffer): Promise<ImportedEvent> {
+async function readBinary({ headers, turns }: HttpExchange, body: Buffer): Promise<ImportedEvent> {
   const attributes = Object.entries(headers)
     .filter(([name]) => name.startsWith(HEADER))
     .map(([name, value]) => [name.slice(HEADER.length), decodeHeader(String(value), name)])

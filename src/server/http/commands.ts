@@ -20,12 +20,12 @@ import { matchOf } from './filters.js'
 import { guardedAppender, guardHeaders } from './guards.js'
 import { hiddenIn, warnIfOmitting } from './hidden-history.js'
 import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 const MEMBERS = ['entity', 'match', 'facts', 'name', 'after', 'asOf', 'partial', 'command'] as const
 const MAX_COMBINATIONS = 4096
 
-export async function sendFoldEvents(call: Call): Promise<void> {
+export async function sendFoldEvents(call: HttpCall): Promise<void> {
   const { store, exchange } = call
   const context = contextOf(store, 'load')
   const body = await readObject(exchange, MEMBERS, FILTERED_BODY)
@@ -112,7 +112,7 @@ function foldInputOf(
   return inputOf(context, over, { facts: facts as string[] | undefined, decrypt: false }, 'load')
 }
 
-function commandOf({ parameters }: Call): {
+function commandOf({ parameters }: HttpCall): {
   readonly key: Uint8Array
   readonly entity: string | undefined
 } {
@@ -120,7 +120,7 @@ function commandOf({ parameters }: Call): {
   return { key: idempotencyKeyOfCommand(parameters.get('id'), entity, 'id') as Uint8Array, entity }
 }
 
-export async function showCommand(call: Call): Promise<void> {
+export async function showCommand(call: HttpCall): Promise<void> {
   const { key, entity } = commandOf(call)
   await endOfRead(call, undefined, -1)
   call.exchange.session?.refuseIfStale(true)
@@ -133,7 +133,7 @@ export async function showCommand(call: Call): Promise<void> {
   throw new HttpError(404, 'ERR_NOT_FOUND', detail)
 }
 
-export async function appendCommand(call: Call): Promise<void> {
+export async function appendCommand(call: HttpCall): Promise<void> {
   const { key, entity } = commandOf(call)
   const body = await readPosted(call.exchange)
   if (Array.isArray(body.events) && body.events.length === 0)

@@ -5,7 +5,7 @@ import type { Fields } from '../../base/validate/options.js'
 import { contextOf } from '../../store.js'
 import { admitConditions, afterOf } from '../core/conditions.js'
 import { matchOf } from './filters.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 /** Converts `unless` from JSON to what the store accepts. Other languages send null for an `after` that is not set. */
 export function conditionsOf(unless: unknown): unknown {
@@ -22,7 +22,7 @@ export function conditionsOf(unless: unknown): unknown {
 
 /** Searches for costly conditions in advance, and returns them with their new `after`. Throws if they are too costly. */
 export async function admittedConditions(
-  { whole, store, exchange }: Call,
+  { whole, store, exchange }: HttpCall,
   unless: unknown,
 ): Promise<unknown> {
   const { session, queue } = contextOf(store, 'append')

@@ -18,8 +18,8 @@ import { runWithProgress } from '../../native/progress.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import { HttpError } from '../core/problem.js'
-import type { Exchange } from './exchange.js'
-import type { Call } from './route.js'
+import type { HttpExchange } from './exchange.js'
+import type { HttpCall } from './route.js'
 
 const PROGRESS_MS = 1000
 const PIECE_BYTES = 1 << 20
@@ -27,10 +27,10 @@ const PIECE_BYTES = 1 << 20
 /** The folders of the copies in progress. */
 const inUse = new Set<string>()
 
-const sendLine = (exchange: Exchange, line: CopyLine): Promise<void> =>
+const sendLine = (exchange: HttpExchange, line: CopyLine): Promise<void> =>
   exchange.write(`${stringifyJson(line)}\n`)
 
-export async function sendCopy({ store, exchange, stopping }: Call): Promise<void> {
+export async function sendCopy({ store, exchange, stopping }: HttpCall): Promise<void> {
   if (!contextOf(store, 'backup').info.isNode) {
     const detail =
       "The store is not a cluster node: serve it with --journal first, or copy it with 'tetralog backup' on its machine."
@@ -83,7 +83,7 @@ async function newFolder(store: Store): Promise<string> {
 }
 
 /** Makes the backup. It avoids `store.backup()`, which would allow the journal to be pruned as if this copy were kept. */
-async function prepare(store: Store, folder: string, exchange: Exchange): Promise<void> {
+async function prepare(store: Store, folder: string, exchange: HttpExchange): Promise<void> {
   const { session } = contextOf(store, 'backup')
   let preparing = { bytes: 0, share: 0 }
   const reportProgress = (): void => void sendLine(exchange, { preparing })
@@ -104,7 +104,7 @@ async function prepare(store: Store, folder: string, exchange: Exchange): Promis
   }
 }
 
-async function sendFiles(folder: string, exchange: Exchange): Promise<void> {
+async function sendFiles(folder: string, exchange: HttpExchange): Promise<void> {
   const files: { file: string; bytes: number }[] = []
   for (const path of await readdir(folder, { recursive: true })) {
     const [file, found] = [path.replaceAll(sep, '/'), await stat(join(folder, path))]

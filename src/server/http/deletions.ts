@@ -9,7 +9,7 @@ import { matchOf } from './filters.js'
 import { countOf } from './parameters.js'
 import { sendList } from './pump.js'
 import { eventOf } from './reading.js'
-import type { Call, Route, Schema } from './route.js'
+import type { HttpCall, Route, Schema } from './route.js'
 import {
   about,
   COUNT,
@@ -78,7 +78,7 @@ function hidingRoute(
   }
 }
 
-async function sendResult({ store, exchange }: Call, result: object): Promise<void> {
+async function sendResult({ store, exchange }: HttpCall, result: object): Promise<void> {
   // The session token has to cover the tombstone, which a reader of a shared directory counts at its next read.
   if (exchange.session !== undefined) await store.head().catch(() => {})
   exchange.json(200, result)

@@ -14,12 +14,12 @@ import {
 } from '../../base/platform.js'
 import { type ReadTurns, readInTurns } from '../../log/read/read-turns.js'
 import type { Share } from '../../rpc/share.js'
-import type { Connection } from '../core/connection.js'
+import type { ServerConnection } from '../core/connection.js'
 import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
 import { corsHeaders } from './cors.js'
-import type { Shared } from './route.js'
+import type { HttpContext } from './route.js'
 
 type Headers = Readonly<Record<string, string | number>>
 
@@ -40,7 +40,7 @@ const ROOM_CHECK_MS = 100
 /** The status that metrics show for a request whose client disconnected before the response. */
 const ABANDONED = 499
 
-export class Exchange {
+export class HttpExchange {
   readonly method: string
   readonly url: string
   readonly headers: IncomingHttpHeaders
@@ -54,8 +54,8 @@ export class Exchange {
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
   readonly #stream: ServerHttp2Stream | undefined
-  readonly #connection: Connection
-  readonly #shared: Shared
+  readonly #connection: ServerConnection
+  readonly #shared: HttpContext
   readonly #reservation: Reservation
   #abandoned: AbortController | undefined
   #share: Share | undefined
@@ -65,8 +65,8 @@ export class Exchange {
   constructor(
     request: IncomingMessage | Http2ServerRequest,
     response: ServerResponse | Http2ServerResponse,
-    connection: Connection,
-    shared: Shared,
+    connection: ServerConnection,
+    shared: HttpContext,
   ) {
     this.method = request.method ?? ''
     this.url = request.url ?? ''

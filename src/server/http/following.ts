@@ -12,9 +12,9 @@ import { FILTERED_BODY, readObject } from './bodies.js'
 import { lineWriterOf } from './event-lines.js'
 import { filterOf, matchOf } from './filters.js'
 import { countOf } from './parameters.js'
-import { pump, type Source } from './pump.js'
+import { type PumpSource, pump } from './pump.js'
 import { EVENT_STREAM, formatOf, resumePointOf, seenAt } from './reading.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 /** How a subscription is written. */
 interface Messages {
@@ -24,7 +24,7 @@ interface Messages {
 }
 
 /** `GET /events`, as `EventSource` reads it. */
-export async function followEvents(call: Call): Promise<void> {
+export async function followEvents(call: HttpCall): Promise<void> {
   const { exchange, parameters, followers } = call
   for (const name of ['before', 'asOf', 'backwards']) {
     if (parameters.has(name))
@@ -52,7 +52,7 @@ export async function followEvents(call: Call): Promise<void> {
 }
 
 /** `POST /subscriptions`, which also says where batches end, whether it is live, and how many events it has missed. */
-export async function followPosted(call: Call): Promise<void> {
+export async function followPosted(call: HttpCall): Promise<void> {
   const { match, ...start } = await readObject(
     call.exchange,
     ['match', 'from', 'after'],
@@ -83,7 +83,7 @@ export async function followPosted(call: Call): Promise<void> {
 }
 
 async function follow(
-  call: Call,
+  call: HttpCall,
   match: Filter | undefined,
   given: SubscribeOptions,
   messages: Messages,
@@ -106,7 +106,7 @@ async function follow(
   let subscription: Subscription
   let afterBatch = ''
   let isWaiting = false
-  const source: Source<RecordedEvent> = {
+  const source: PumpSource<RecordedEvent> = {
     async *read() {
       subscription = store.subscribe(match, { ...start, signal })
       try {

@@ -9,7 +9,7 @@ import type { StoreContext } from '../../log/context.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent } from '../../types/index.js'
 import { numberOrText } from './parameters.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 const HEADER = 'tetralog-guard'
 const UNCHECKED = { expiries: UNSET, token: UNSET, follows: UNSET, correction: UNSET }
@@ -19,7 +19,7 @@ export const guardHeaders = (context: StoreContext): object =>
   guardsDeletions(context) ? { [HEADER]: context.session.native.deletionEpoch } : {}
 
 /** Returns an appender that checks the request's guard, or undefined if the request has none. */
-export function guardedAppender({ store, exchange }: Call): Appender | undefined {
+export function guardedAppender({ store, exchange }: HttpCall): Appender | undefined {
   const header = exchange.headers[HEADER]
   if (header === undefined) return undefined
   const context = contextOf(store, 'execute')

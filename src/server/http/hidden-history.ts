@@ -1,7 +1,7 @@
 // Decides whether a fold over HTTP would lack events. Unlike `store.load()`, it also refuses a query with expired
 // events: `store.load()` may have them in a snapshot, but folds over HTTP have no snapshots.
 import { coded, type TetralogError } from '../../base/errors.js'
-import { warn } from '../../base/warnings.js'
+import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { Bounds, FoldInput } from '../../features/folds/input.js'
 import { newestExpired } from '../../features/snapshots/expired.js'
 import type { StoreContext } from '../../log/context.js'
@@ -46,8 +46,6 @@ export async function hiddenIn(
   return isInDoubt ? refusal(PURGED) : undefined
 }
 
-const warned = new WeakSet<Store>()
-
 /** A fold without `facts` is assumed not to need the facts that a rule names. A server warns of that once, for all clients. */
 export async function warnIfOmitting(
   whole: Store,
@@ -55,10 +53,9 @@ export async function warnIfOmitting(
   { entity, facts }: FoldInput<EventType>,
   { asOf }: Bounds,
 ): Promise<void> {
-  if (entity === undefined || facts !== undefined || warned.has(whole)) return
+  if (entity === undefined || facts !== undefined || hasWarned(whole, 'partial state')) return
   const expired = await newestExpired(session, entity, -1, asOf).catch(() => -1)
-  if (expired < 0 || warned.has(whole)) return
-  warned.add(whole)
+  if (expired < 0 || !isFirstWarningOf(whole, 'partial state')) return
   warn(
     'TETRALOG_FOLD_PARTIAL',
     'A state that a client has loaded over HTTP may be wrong, because it omits events that have expired. List the facts that its fold depends on, or pass partial: true if the remaining events are enough.',

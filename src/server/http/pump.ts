@@ -3,12 +3,12 @@
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { stringifyJson } from '../../base/platform.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
-import { type Exchange, SLICE_BYTES } from './exchange.js'
+import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 
 /** How long a read from the store is kept open for a client that is not reading. */
 const STALLED_MS = 50
 
-export interface Source<T> {
+export interface PumpSource<T> {
   /** Begins a read after the last item that was passed to `textOf`. */
   read(): AsyncIterable<readonly T[]>
   textOf(item: T): string
@@ -25,8 +25,8 @@ export interface Source<T> {
  * so that an invalid request still gets its error status.
  */
 export async function pump<T>(
-  exchange: Exchange,
-  source: Source<T>,
+  exchange: HttpExchange,
+  source: PumpSource<T>,
   begin: () => void,
 ): Promise<void> {
   await sendWithBackpressure({
@@ -48,8 +48,8 @@ export async function pump<T>(
  * item.
  */
 async function pumpUntilStall<T>(
-  exchange: Exchange,
-  source: Source<T>,
+  exchange: HttpExchange,
+  source: PumpSource<T>,
   begin: () => void,
   isTaken: IsTaken,
 ): Promise<number | undefined> {
@@ -79,7 +79,7 @@ async function pumpUntilStall<T>(
 
 /** Responds with a JSON list, for items whose read cannot be resumed in the middle. */
 export async function sendList<T>(
-  exchange: Exchange,
+  exchange: HttpExchange,
   items: AsyncIterable<T> | Iterable<T>,
   textOf: (item: T) => string = stringifyJson,
 ): Promise<void> {

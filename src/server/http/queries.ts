@@ -12,11 +12,11 @@ import { contextOf } from '../../store.js'
 import type { Filter, Query, QueryOptions, Reading, RecordedEvent } from '../../types/index.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
 import { lineWriterOf } from './event-lines.js'
-import type { Exchange } from './exchange.js'
+import type { HttpExchange } from './exchange.js'
 import { dateOf, matchOf, withHexClocks } from './filters.js'
 import { pump } from './pump.js'
 import { NDJSON, seenAt } from './reading.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 const MEMBERS = [
   'match',
@@ -35,7 +35,7 @@ export type LastSent = Pick<RecordedEvent, 'position' | 'version' | 'entity'> & 
 
 /** Sends events, one on each line, and then `{"end":…}`. `read` begins after the last event that was sent, if there is one. */
 export async function sendLines(
-  exchange: Exchange,
+  exchange: HttpExchange,
   read: (last: LastSent | undefined) => AsyncIterable<readonly RecordedEvent[]>,
   end: () => object | Promise<object>,
   headers?: object,
@@ -62,7 +62,7 @@ export function refuseEntityWithMatch({ entity, match }: Fields<'entity' | 'matc
 
 /** Waits until a read may begin, and returns the position at which it ends. `seen` is a position that the caller knows. */
 export async function endOfRead(
-  { store, exchange }: Call,
+  { store, exchange }: HttpCall,
   asOf: unknown,
   seen: number,
 ): Promise<number> {
@@ -83,7 +83,7 @@ interface Selection {
 }
 
 async function selectionOf(
-  call: Call,
+  call: HttpCall,
   members: readonly (typeof MEMBERS)[number][] = MEMBERS,
 ): Promise<Selection> {
   const { store, exchange } = call
@@ -112,7 +112,7 @@ async function selectionOf(
   }
 }
 
-export async function sendQuery(call: Call): Promise<void> {
+export async function sendQuery(call: HttpCall): Promise<void> {
   const { head, read } = await selectionOf(call)
   await sendLines(
     call.exchange,
@@ -122,12 +122,12 @@ export async function sendQuery(call: Call): Promise<void> {
   )
 }
 
-export async function countQuery(call: Call): Promise<void> {
+export async function countQuery(call: HttpCall): Promise<void> {
   const { head, read } = await selectionOf(call)
   call.exchange.json(200, { count: await read().count() }, { 'tetralog-head': head })
 }
 
-export async function explainQuery(call: Call): Promise<void> {
+export async function explainQuery(call: HttpCall): Promise<void> {
   const { read } = await selectionOf(
     call,
     MEMBERS.filter((name) => name !== 'entity'),
@@ -135,7 +135,7 @@ export async function explainQuery(call: Call): Promise<void> {
   call.exchange.json(200, await (read() as Query).explain())
 }
 
-export async function sendLatest(call: Call): Promise<void> {
+export async function sendLatest(call: HttpCall): Promise<void> {
   const { store, exchange } = call
   const { entities } = await readObject(exchange, ['entities'], FILTERED_BODY)
   if (!Array.isArray(entities)) throw invalidArgument('entities', 'must be a list of names')

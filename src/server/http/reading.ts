@@ -15,18 +15,18 @@ import { HttpError } from '../core/problem.js'
 import { binaryOf, CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
 import { JSON_TYPE } from './describing.js'
 import { etagOf, isNotModified } from './entity-tags.js'
-import type { Exchange } from './exchange.js'
+import type { HttpExchange } from './exchange.js'
 import { filterOf, timeOf } from './filters.js'
 import { countOf, flagOf, numberOrText } from './parameters.js'
-import { pump, type Source } from './pump.js'
-import type { Call } from './route.js'
+import { type PumpSource, pump } from './pump.js'
+import type { HttpCall } from './route.js'
 
 export const NDJSON = 'application/x-ndjson'
 export const EVENT_STREAM = 'text/event-stream'
 
 export type ResumePoint = number | Checkpoint
 
-export function wantsStream({ headers }: Exchange): boolean {
+export function wantsStream({ headers }: HttpExchange): boolean {
   return headers.accept?.toLowerCase().includes(EVENT_STREAM) ?? false
 }
 
@@ -37,7 +37,7 @@ function weightOf(accept: string, type: string): number {
 }
 
 /** Returns the type that the caller prefers, or else the first. */
-function preferred({ headers }: Exchange, types: readonly string[]): string {
+function preferred({ headers }: HttpExchange, types: readonly string[]): string {
   const weight = (type: string): number => weightOf(headers.accept?.toLowerCase() ?? '', type)
   return types.reduce((best, type) => (weight(type) > Math.max(weight(best), 0) ? type : best))
 }
@@ -50,8 +50,8 @@ export function formatOf(parameters: URLSearchParams): string | undefined {
 
 /** Answers with all items of a source: one on each line, or in a JSON list. */
 async function sendItems<T>(
-  exchange: Exchange,
-  items: Source<T>,
+  exchange: HttpExchange,
+  items: PumpSource<T>,
   type: string,
   more?: object,
 ): Promise<void> {
@@ -84,7 +84,7 @@ interface Bounds {
 
 /** Waits until a read may begin, and fixes its end. `seen` is a position that the caller knows. */
 async function boundsOf(
-  { store, exchange, parameters }: Call,
+  { store, exchange, parameters }: HttpCall,
   seen: number,
   entity?: string,
 ): Promise<Bounds> {
@@ -100,7 +100,7 @@ async function boundsOf(
 
 /** `read` begins after the last event that was sent, if there is one. */
 async function sendEvents(
-  { exchange, parameters }: Call,
+  { exchange, parameters }: HttpCall,
   { asOf, etag }: Bounds,
   read: (
     last: Pick<RecordedEvent, 'position' | 'version'> | undefined,
@@ -118,7 +118,7 @@ async function sendEvents(
     return exchange.send(304, '', { ...headers, vary: 'accept' })
   // Keep only these fields, because the event itself would keep its whole batch in memory while the client stalls.
   let last: Parameters<typeof read>[0]
-  const source: Source<RecordedEvent> = {
+  const source: PumpSource<RecordedEvent> = {
     read: () => read(last, { asOf, limit, backwards, signal: exchange.signal }).batches(),
     bytesOf: contentBytes,
     textOf(event) {
@@ -130,7 +130,7 @@ async function sendEvents(
   await sendItems(exchange, source, type, headers)
 }
 
-export async function readEvents(call: Call): Promise<void> {
+export async function readEvents(call: HttpCall): Promise<void> {
   const { store, parameters } = call
   const filter = filterOf(parameters)
   const start = resumePointOf(parameters.get('after'), 'after')
@@ -145,7 +145,7 @@ export async function readEvents(call: Call): Promise<void> {
   )
 }
 
-export async function readEntity(call: Call): Promise<void> {
+export async function readEntity(call: HttpCall): Promise<void> {
   const { store, parameters } = call
   const entity = parameters.get('entity') as string
   if (entity.endsWith('*'))
@@ -156,7 +156,7 @@ export async function readEntity(call: Call): Promise<void> {
   )
 }
 
-export async function countEvents(call: Call): Promise<void> {
+export async function countEvents(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const filter = filterOf(parameters)
   const start = resumePointOf(parameters.get('after'), 'after')
@@ -170,7 +170,7 @@ export async function countEvents(call: Call): Promise<void> {
 }
 
 /** Returns the event at the parameter `position`. */
-export async function eventOf({ store, exchange, parameters }: Call): Promise<RecordedEvent> {
+export async function eventOf({ store, exchange, parameters }: HttpCall): Promise<RecordedEvent> {
   const position = countOf(parameters, 'position') as number
   await exchange.session?.beforeRead(position)
   const event = await store.event(position)
@@ -181,7 +181,7 @@ export async function eventOf({ store, exchange, parameters }: Call): Promise<Re
   return event
 }
 
-export async function readLineage(call: Call): Promise<void> {
+export async function readLineage(call: HttpCall): Promise<void> {
   const { store, exchange } = call
   const { session } = contextOf(store, 'lineage')
   const { signal } = exchange
@@ -190,7 +190,7 @@ export async function readLineage(call: Call): Promise<void> {
   // Each event is read again just before it is sent, so a slow client holds no more memory than for any other list.
   const sent = new Set<number>()
   let next = 0
-  const source: Source<RecordedEvent> = {
+  const source: PumpSource<RecordedEvent> = {
     async *read() {
       for (; next < kept.length && !exchange.isAbandoned; next++) {
         const position = kept[next] as number
@@ -216,7 +216,7 @@ export async function readLineage(call: Call): Promise<void> {
 
 /** Sends the event at the parameter `position`, as soon as the server has the memory for it. */
 async function sendEvent(
-  call: Call,
+  call: HttpCall,
   answerOf: (event: RecordedEvent) => { headers: Record<string, string>; body: Buffer },
 ): Promise<void> {
   const { exchange } = call
@@ -243,7 +243,7 @@ async function sendEvent(
   }
 }
 
-export async function readEvent(call: Call): Promise<void> {
+export async function readEvent(call: HttpCall): Promise<void> {
   const { exchange, parameters } = call
   const type = formatOf(parameters) ? CLOUD_EVENT : preferred(exchange, [JSON_TYPE, CLOUD_EVENT])
   const write = type === CLOUD_EVENT ? writeCloudEvent : writeLine
@@ -251,17 +251,17 @@ export async function readEvent(call: Call): Promise<void> {
   await sendEvent(call, (event) => ({ headers, body: Buffer.from(`${write(event)}\n`) }))
 }
 
-export const readPayload = (call: Call): Promise<void> => sendEvent(call, binaryOf)
+export const readPayload = (call: HttpCall): Promise<void> => sendEvent(call, binaryOf)
 
 export const NAMES = { entities: 'entity', facts: 'fact', scopes: 'scope', tags: 'tag' } as const
 
-export async function readNames(list: keyof typeof NAMES, call: Call): Promise<void> {
+export async function readNames(list: keyof typeof NAMES, call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const prefix = parameters.get('prefix') ?? undefined
   let after = parameters.get('after') ?? undefined
   let limit = countOf(parameters, 'limit')
   await exchange.session?.beforeRead()
-  const source: Source<object> = {
+  const source: PumpSource<object> = {
     read: () => store[list]({ prefix, after, limit, signal: exchange.signal }).batches(),
     textOf(row) {
       after = (row as Record<string, string>)[NAMES[list]]

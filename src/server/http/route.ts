@@ -8,7 +8,7 @@ import type { ServeSettings } from '../../open/serve-options.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../core/access.js'
 import type { Limits } from '../core/limits.js'
-import type { Exchange } from './exchange.js'
+import type { HttpExchange } from './exchange.js'
 import type { Followers } from './followers.js'
 import type { Metrics } from './metrics.js'
 
@@ -50,12 +50,12 @@ export interface Route {
   readonly problems?: Readonly<Record<number, string>>
   /** Set for health checks and metrics, which are served even when the server is at its limits or is stopping. */
   readonly isProbe?: true
-  isStream?(exchange: Exchange): boolean
-  answer(call: Call): Promise<void> | void
+  isStream?(exchange: HttpExchange): boolean
+  answer(call: HttpCall): Promise<void> | void
 }
 
 /** What all calls of a server have in common. */
-export interface Shared extends Pick<ServeSettings, 'name' | 'origins'> {
+export interface HttpContext extends Pick<ServeSettings, 'name' | 'origins'> {
   /** The store without the limits of any token. */
   readonly whole: Store
   readonly access: Access
@@ -68,12 +68,12 @@ export interface Shared extends Pick<ServeSettings, 'name' | 'origins'> {
   readonly vaultPort: MessagePort | undefined
 }
 
-export interface Call extends Shared {
+export interface HttpCall extends HttpContext {
   /** The store as the caller sees it. */
   readonly store: Store
   /** Whether the caller's token is limited to some events. */
   readonly isLimited: boolean
-  readonly exchange: Exchange
+  readonly exchange: HttpExchange
   /** The caller's permission. */
   readonly right: Permission | undefined
   /** The name or subject of the caller's token. */

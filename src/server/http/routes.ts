@@ -18,7 +18,7 @@ import { openApiOf } from './openapi.js'
 import { sendConsistencyProof, sendEventProof, sendSignedHead } from './proofs.js'
 import { QUERY_ROUTES } from './query-routes.js'
 import { NAMES, NDJSON, readNames } from './reading.js'
-import type { Call, Parameter, Route } from './route.js'
+import type { HttpCall, Parameter, Route } from './route.js'
 import { COUNT, listOf, objectOf, onlyOf, ref, TEXT } from './schemas.js'
 import { beginSession, endSession, showSession } from './session.js'
 import { storeProblems } from './store-problems.js'
@@ -252,7 +252,7 @@ export const ROUTES: readonly Route[] = [
   },
 ]
 
-function sendConsole({ exchange, path }: Call): void {
+function sendConsole({ exchange, path }: HttpCall): void {
   const file = consoleFile(path)
   if (file === undefined) throw notFound(path)
   exchange.send(200, file.body, file.headers)

@@ -2,9 +2,9 @@
 import { invalidArgument } from '../../base/errors.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
-function sessionOf({ store, right, isLimited, name }: Call): object {
+function sessionOf({ store, right, isLimited, name }: HttpCall): object {
   const readOnly = right !== undefined && store.readOnly
   return {
     right: right ?? null,
@@ -14,11 +14,11 @@ function sessionOf({ store, right, isLimited, name }: Call): object {
   }
 }
 
-export function showSession(call: Call): void {
+export function showSession(call: HttpCall): void {
   call.exchange.json(200, sessionOf(call))
 }
 
-export async function beginSession(call: Call): Promise<void> {
+export async function beginSession(call: HttpCall): Promise<void> {
   const { exchange, access } = call
   const { token } = await readObject(exchange, ['token'])
   if (typeof token !== 'string') throw invalidArgument('body.token', 'must be a string')
@@ -28,6 +28,6 @@ export async function beginSession(call: Call): Promise<void> {
   exchange.json(200, session, { 'set-cookie': access.cookie(token, exchange) })
 }
 
-export function endSession({ exchange, access }: Call): void {
+export function endSession({ exchange, access }: HttpCall): void {
   exchange.send(204, '', { 'set-cookie': access.cookie(undefined, exchange) })
 }

@@ -1,6 +1,6 @@
 // The routes about the store's vault. None of them returns a key, and limited tokens may call none.
 import { READ_BINDING } from '../../features/encryption/calls.js'
-import { checkSubject } from '../../log/codec/envelope.js'
+import { checkSubject } from '../../log/personal/codec/envelope.js'
 import { askErased, askStatus } from '../../open/vault-port.js'
 import { contextOf } from '../../store.js'
 import { json, query } from './describing.js'

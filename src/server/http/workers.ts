@@ -16,15 +16,15 @@ import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
 import { consumerOf, noConsumer, sendInfo } from './consumers.js'
 import { hasFilter, warnOfDroppedFilter } from './dropped-filter.js'
 import { lineWriterOf } from './event-lines.js'
-import type { Exchange } from './exchange.js'
+import type { HttpExchange } from './exchange.js'
 import { matchOf } from './filters.js'
 import { pump } from './pump.js'
 import { eventOf } from './reading.js'
-import type { Call } from './route.js'
+import type { HttpCall } from './route.js'
 
 const BODY = { limit: LISTS_BODY_BYTES, allowsNull: true }
 
-export async function createConsumer(call: Call): Promise<void> {
+export async function createConsumer(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const { match, ...options } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
   const name = parameters.get('name') as string
@@ -35,7 +35,7 @@ export async function createConsumer(call: Call): Promise<void> {
 }
 
 /** Turns the error for an unknown consumer into a 404. Checking the name first would cost every call a round trip. */
-async function refuse(call: Call, error: unknown): Promise<never> {
+async function refuse(call: HttpCall, error: unknown): Promise<never> {
   const name = call.parameters.get('name') as string
   if (
     hasCode(error, 'ERR_INVALID_ARGUMENT') &&
@@ -45,7 +45,7 @@ async function refuse(call: Call, error: unknown): Promise<never> {
   throw error
 }
 
-export async function receiveEvents(call: Call): Promise<void> {
+export async function receiveEvents(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const name = parameters.get('name') as string
   const options = await readObject(exchange, ['limit', 'waitMs', 'worker'], { allowsNull: true })
@@ -58,7 +58,7 @@ export async function receiveEvents(call: Call): Promise<void> {
 }
 
 /** Sends leased events at the worker's pace. Returns false, and sends nothing, if they were all deleted. */
-async function sendLeases(exchange: Exchange, events: LeasedEvents): Promise<boolean> {
+async function sendLeases(exchange: HttpExchange, events: LeasedEvents): Promise<boolean> {
   const { signal } = exchange
   const headers = { 'content-type': 'application/json' }
   exchange.session?.saw(Math.max(...events.left.keys()))
@@ -87,7 +87,7 @@ async function sendLeases(exchange: Exchange, events: LeasedEvents): Promise<boo
 }
 
 /** Runs a long poll, which ends when its client leaves or the server stops. */
-async function untilOver<T>(call: Call, poll: (signal: AbortSignal) => Promise<T>): Promise<T> {
+async function untilOver<T>(call: HttpCall, poll: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const signals = [call.exchange.signal, call.stopping]
   if (signals.some(({ aborted }) => aborted)) throw stopping()
   const over = new AbortController()
@@ -102,7 +102,7 @@ async function untilOver<T>(call: Call, poll: (signal: AbortSignal) => Promise<T
   }
 }
 
-export async function settleEvents(call: Call): Promise<void> {
+export async function settleEvents(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const settlement = await readObject(exchange, [...SETTLEMENT_LISTS, 'error', 'retryAt'], BODY)
   const result = await store.consumers
@@ -112,7 +112,7 @@ export async function settleEvents(call: Call): Promise<void> {
 }
 
 /** Appends as a handler of `consume()` does, so an effect is stored once whichever kind of worker repeats the event. */
-export async function appendEffects(call: Call): Promise<void> {
+export async function appendEffects(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const body = await admitAppend(call, await readPosted(exchange))
   const cause = await eventOf(call)

@@ -3,10 +3,10 @@ import { Locks } from '../../base/loop/locks.js'
 import { warn } from '../../base/warnings.js'
 import type { Store } from '../../store.js'
 import type { Restriction } from '../core/restriction.js'
-import type { Exchange } from '../grpc/exchange.js'
-import type { Message } from '../grpc/schema.js'
+import type { GrpcExchange } from '../grpc/exchange.js'
+import type { ProtoMessage } from '../grpc/schema.js'
 import { baseOf } from './names.js'
-import { StreamState } from './stream-state.js'
+import { KurrentStreamState } from './stream-state.js'
 
 export type StoreOf = (restriction: Restriction | undefined) => Store
 
@@ -42,9 +42,9 @@ export class Server {
   }
 }
 
-export class Call {
+export class KurrentCall {
   readonly server: Server
-  readonly exchange: Exchange
+  readonly exchange: GrpcExchange
   /** The store as the caller sees it. Every event that is sent or written goes through it. */
   readonly store: Store
   /**
@@ -53,7 +53,7 @@ export class Call {
    */
   readonly whole: Store
 
-  constructor(server: Server, exchange: Exchange) {
+  constructor(server: Server, exchange: GrpcExchange) {
     this.server = server
     this.exchange = exchange
     this.store = server.storeOf(exchange.restriction)
@@ -69,13 +69,13 @@ export class Call {
    * Returns the state of a stream, or of the stream that a metastream describes. Another tenant's stream appears never to have
    * been written.
    */
-  async stateOf(name: string): Promise<StreamState> {
+  async stateOf(name: string): Promise<KurrentStreamState> {
     const stream = baseOf(name)
     const isKnown = this.owns(name) || (await this.store.exists(stream))
-    return StreamState.of(isKnown ? this.whole : this.store, stream)
+    return KurrentStreamState.of(isKnown ? this.whole : this.store, stream)
   }
 
-  answer<T>(type: Message<T>, response: NoInfer<T>): Promise<void> {
+  answer<T>(type: ProtoMessage<T>, response: NoInfer<T>): Promise<void> {
     return this.exchange.answer(type.frame(response).take())
   }
 }

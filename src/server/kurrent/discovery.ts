@@ -4,7 +4,7 @@ import { uuidFrom } from '../../log/codec/uuid.js'
 import { contextOf } from '../../store.js'
 import type { MethodTable } from '../grpc/methods.js'
 import { bool, int64, message, string, uint, type ValueOf } from '../grpc/schema.js'
-import type { Call } from './call.js'
+import type { KurrentCall } from './call.js'
 import { invalid } from './errors.js'
 import { ANY_NUMBER, Uuid, uuidOf } from './messages/shared.js'
 
@@ -37,7 +37,7 @@ const FEATURES: Readonly<Record<string, string[]>> = {
   BatchAppend: ['deadline_duration'],
 }
 
-export function supportedMethods(call: Call, tables: readonly MethodTable[]): Promise<void> {
+export function supportedMethods(call: KurrentCall, tables: readonly MethodTable[]): Promise<void> {
   const methods = tables.flatMap(({ service, methods }) =>
     Object.keys(methods).map((name) => ({
       name: name.toLowerCase(),
@@ -53,7 +53,7 @@ export function supportedMethods(call: Call, tables: readonly MethodTable[]): Pr
  * leader that all nodes agreed on would still be reported long after it failed. The other nodes are listed only for a caller
  * who may read the whole store.
  */
-export async function gossip(call: Call): Promise<void> {
+export async function gossip(call: KurrentCall): Promise<void> {
   const {
     whole,
     exchange: { headers, right, restriction },

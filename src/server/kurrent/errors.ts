@@ -16,7 +16,7 @@ export const accessDenied = (message: string): GrpcError =>
   new GrpcError('PERMISSION_DENIED', message, { exception: 'access-denied' })
 
 /** An append, or its event at `index`, is over a limit. */
-export class TooLarge extends GrpcError {
+export class AppendTooLarge extends GrpcError {
   readonly size: number
   readonly limit: number
   readonly index: number | undefined
@@ -72,7 +72,7 @@ export function kurrentErrorOf(error: unknown): GrpcError {
   const size = /^events?(?:\[(\d+)\])?(?:\.payload|\.metadata)?$/.exec(error.argument)
   if (error.code !== 'ERR_LIMIT_EXCEEDED' || size === null)
     return new GrpcError(usual.status, message, usual.details)
-  return new TooLarge(
+  return new AppendTooLarge(
     message,
     error.actual,
     error.limit,

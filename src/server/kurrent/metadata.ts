@@ -12,14 +12,18 @@ const MAX_SECONDS = 922_337_203_685n
 const ACL_MEMBERS = ['$r', '$w', '$d', '$mr', '$mw']
 
 /** The members that hide events. */
-export interface Limits {
+export interface StreamLimits {
   /** `END` marks a soft delete. */
   readonly truncateBefore: number
   readonly maxCount: number
   readonly maxAgeSeconds: number | undefined
 }
 
-export const NO_LIMITS: Limits = { truncateBefore: 0, maxCount: END, maxAgeSeconds: undefined }
+export const NO_LIMITS: StreamLimits = {
+  truncateBefore: 0,
+  maxCount: END,
+  maxAgeSeconds: undefined,
+}
 
 /** A member of a JSON object, with the text of its value. */
 type Member = readonly [name: string, value: string]
@@ -60,7 +64,7 @@ function membersOf(data: Uint8Array): Member[] | undefined {
 }
 
 /** Returns undefined for metadata that KurrentDB ignores. */
-export function limitsIn(data: Uint8Array): Limits | undefined {
+export function limitsIn(data: Uint8Array): StreamLimits | undefined {
   const members = membersOf(data)
   if (!members?.every(isValid)) return undefined
   const textOf = (wanted: string) => members.findLast(([name]) => name === wanted)?.[1]

@@ -2,10 +2,10 @@
 // that the store lacks, such as stream metadata, soft deletes and link events. This folder builds them on the store's API.
 //
 // docs/reference/kurrentdb.md says what callers see, and docs/internals/kurrent.md how it maps to the store.
-import type { Method, MethodTable, Requests } from '../grpc/methods.js'
+import type { GrpcMethod, MethodTable, Requests } from '../grpc/methods.js'
 import { Empty, message, string } from '../grpc/schema.js'
 import { GrpcError } from '../grpc/status.js'
-import { Call, Server, type StoreOf } from './call.js'
+import { KurrentCall, Server, type StoreOf } from './call.js'
 import { gossip, supportedMethods } from './discovery.js'
 import { accessDenied, kurrentErrorOf } from './errors.js'
 import { Groups } from './groups/groups.js'
@@ -37,27 +37,27 @@ const INSTEAD = {
   'event_store.client.monitoring.Monitoring': 'use GET /metrics',
 }
 
-type Run<R> = (call: Call, request: R) => Promise<void>
+type Run<R> = (call: KurrentCall, request: R) => Promise<void>
 
 /** Returns the services of one server. Nothing here destroys an event, so no method needs `admin`. */
 export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTable[] {
   const server = new Server(storeOf, hasTokens)
   const groups = new Groups()
   const unary = (
-    needs: Method['needs'],
+    needs: GrpcMethod['needs'],
     run: Run<Buffer>,
     requestBytes = REQUEST_BYTES,
-  ): Method => ({
+  ): GrpcMethod => ({
     needs,
     requestBytes,
-    run: (_, request, exchange) => run(new Call(server, exchange), request),
+    run: (_, request, exchange) => run(new KurrentCall(server, exchange), request),
   })
-  const streamed = (run: Run<Requests>, requestBytes: number): Method => ({
+  const streamed = (run: Run<Requests>, requestBytes: number): GrpcMethod => ({
     needs: 'append',
     requestBytes,
-    runStreamed: (_, requests, exchange) => run(new Call(server, exchange), requests),
+    runStreamed: (_, requests, exchange) => run(new KurrentCall(server, exchange), requests),
   })
-  const ofGroups = (needs: Method['needs'], run: Run<Buffer>): Method =>
+  const ofGroups = (needs: GrpcMethod['needs'], run: Run<Buffer>): GrpcMethod =>
     unary(needs, withGroups(run))
   const table = (service: string, methods: MethodTable['methods']): MethodTable => ({
     service,
@@ -111,7 +111,7 @@ export function kurrentServices(storeOf: StoreOf, hasTokens: boolean): MethodTab
 }
 
 /**
- * Guards a call on groups. They belong to the whole store, so limited tokens are refused. A node catches up first, because the
+ * Admits a call on groups. They belong to the whole store, so limited tokens are refused. A node catches up first, because the
  * group may just have been created through another node.
  */
 function withGroups<R>(run: Run<R>): Run<R> {
@@ -125,7 +125,7 @@ function withGroups<R>(run: Run<R>): Run<R> {
   }
 }
 
-async function readOrSubscribe(call: Call, bytes: Buffer): Promise<void> {
+async function readOrSubscribe(call: KurrentCall, bytes: Buffer): Promise<void> {
   const request = await requestOf(call, ReadRequest.decode(bytes).options ?? {})
   const { name } = request.view
   if (request.options.subscription) {
@@ -140,7 +140,7 @@ const EnableRequest = message({ options: [1, message({ name: [1, string] })] })
 const ALWAYS_ON = ['$by_category', '$by_event_type', '$streams', '$stream_by_category']
 
 /** Many programs enable the system projections when they start. Their streams are always available here, so that succeeds. */
-function enableProjection(call: Call, request: Buffer): Promise<void> {
+function enableProjection(call: KurrentCall, request: Buffer): Promise<void> {
   if (ALWAYS_ON.includes(EnableRequest.decode(request).options?.name ?? ''))
     return call.answer(Empty, {})
   throw new GrpcError('UNIMPLEMENTED', `${INSTEAD_OF_PROJECTIONS}.`)

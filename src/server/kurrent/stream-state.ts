@@ -9,7 +9,7 @@ import type { RecordedEvent } from '../../types/index.js'
 import { NO_BYTES } from '../grpc/protobuf.js'
 import { asBuffer, createdNs, isTombstone } from './events.js'
 import { END } from './messages/shared.js'
-import { type Limits, limitsIn, NO_LIMITS } from './metadata.js'
+import { limitsIn, NO_LIMITS, type StreamLimits } from './metadata.js'
 import { isStreamName, metastreamOf } from './names.js'
 
 /** KurrentDB reads metadata only from an event that is declared as JSON. */
@@ -18,7 +18,7 @@ const metadataOf = (meta: RecordedEvent | undefined): Uint8Array =>
     ? storedBytes(meta).payload
     : NO_BYTES
 
-const oldestNsOf = ({ maxAgeSeconds }: Limits): bigint | undefined =>
+const oldestNsOf = ({ maxAgeSeconds }: StreamLimits): bigint | undefined =>
   maxAgeSeconds === undefined
     ? undefined
     : (BigInt(dateNow()) - BigInt(maxAgeSeconds) * 1000n) * 1_000_000n
@@ -26,7 +26,7 @@ const oldestNsOf = ({ maxAgeSeconds }: Limits): bigint | undefined =>
 const isOlder = (event: RecordedEvent, ns: bigint | undefined): boolean =>
   ns !== undefined && createdNs(event) < ns
 
-export class StreamState {
+export class KurrentStreamState {
   /** The store's versions of the stream and its metastream; -1 without events. */
   readonly version: number
   readonly metaVersion: number
@@ -42,18 +42,21 @@ export class StreamState {
   readonly isSoftDeleted: boolean
   readonly #meta: RecordedEvent | undefined
 
-  static async of(store: Store, stream: string): Promise<StreamState> {
+  static async of(store: Store, stream: string): Promise<KurrentStreamState> {
     const [newest, meta] = await store.latest([stream, metastreamOf(stream)])
     const limits = (meta && limitsIn(metadataOf(meta))) ?? NO_LIMITS
-    return StreamState.#from(store, stream, newest, meta, limits)
+    return KurrentStreamState.#from(store, stream, newest, meta, limits)
   }
 
   /** Returns the states of those streams that have metadata. Most batches need only two reads. */
-  static async ofEach(store: Store, streams: readonly string[]): Promise<Map<string, StreamState>> {
+  static async ofEach(
+    store: Store,
+    streams: readonly string[],
+  ): Promise<Map<string, KurrentStreamState>> {
     const metas = await store.latest(streams.map(metastreamOf))
     const described = streams.filter((_, index) => metas[index] !== undefined)
     const events = await store.latest(described)
-    const states = new Map<string, StreamState>()
+    const states = new Map<string, KurrentStreamState>()
     let parsed = { data: NO_BYTES as Uint8Array, limits: NO_LIMITS }
     for (const [index, stream] of streams.entries()) {
       const meta = metas[index]
@@ -62,7 +65,13 @@ export class StreamState {
       // The streams of a category usually have the same metadata.
       if (!asBuffer(data).equals(parsed.data))
         parsed = { data, limits: limitsIn(data) ?? NO_LIMITS }
-      const state = StreamState.#from(store, stream, events[states.size], meta, parsed.limits)
+      const state = KurrentStreamState.#from(
+        store,
+        stream,
+        events[states.size],
+        meta,
+        parsed.limits,
+      )
       states.set(stream, state instanceof Promise ? await state : state)
     }
     return states
@@ -74,16 +83,16 @@ export class StreamState {
     stream: string,
     newest: RecordedEvent | undefined,
     meta: RecordedEvent | undefined,
-    limits: Limits,
-  ): StreamState | Promise<StreamState> {
+    limits: StreamLimits,
+  ): KurrentStreamState | Promise<KurrentStreamState> {
     const version = newest?.version ?? -1
     const isVisible =
       newest !== undefined &&
       version >= limits.truncateBefore &&
       !isOlder(newest, oldestNsOf(limits))
     return meta === undefined || isVisible
-      ? new StreamState(meta, limits, version, version, limits.truncateBefore)
-      : StreamState.#fromHidden(store, stream, newest, meta, limits)
+      ? new KurrentStreamState(meta, limits, version, version, limits.truncateBefore)
+      : KurrentStreamState.#fromHidden(store, stream, newest, meta, limits)
   }
 
   static async #fromHidden(
@@ -91,14 +100,14 @@ export class StreamState {
     stream: string,
     newest: RecordedEvent | undefined,
     meta: RecordedEvent,
-    limits: Limits,
-  ): Promise<StreamState> {
+    limits: StreamLimits,
+  ): Promise<KurrentStreamState> {
     const version = newest?.version ?? -1
     // An import may have deleted placeholders after an event that is hidden here and scavenged at its source.
     const last = await store.version(stream, { hidden: true })
     // An append between the two reads would count as hidden.
     if (last > version && (await store.version(stream)) !== version)
-      return StreamState.of(store, stream)
+      return KurrentStreamState.of(store, stream)
     let first = limits.truncateBefore
     if (first === END) {
       // A soft delete hides what was stored before it.
@@ -108,12 +117,12 @@ export class StreamState {
           : undefined
       first = later?.version ?? last + 1
     }
-    return new StreamState(meta, limits, version, last, first)
+    return new KurrentStreamState(meta, limits, version, last, first)
   }
 
   private constructor(
     meta: RecordedEvent | undefined,
-    limits: Limits,
+    limits: StreamLimits,
     version: number,
     last: number,
     truncateBefore: number,
@@ -144,7 +153,10 @@ export class StreamState {
 }
 
 const statesOf = (store: Store, events: readonly RecordedEvent[]) =>
-  StreamState.ofEach(store, [...new Set(events.map(({ entity }) => entity))].filter(isStreamName))
+  KurrentStreamState.ofEach(
+    store,
+    [...new Set(events.map(({ entity }) => entity))].filter(isStreamName),
+  )
 
 /** Leaves out the events that the metadata of their streams hides, up to a position. */
 export async function visibleOf(

@@ -7,16 +7,16 @@ import { hasCode } from '../../../base/errors.js'
 import { isPermanent, isRetryLater } from '../../../base/handler-errors.js'
 import { withheld } from '../../../base/impersonal.js'
 import { queueMicrotask } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../../base/warnings.js'
+import type { KeyUse } from '../../../log/personal/read/key-use.js'
+import { isUndecryptable, SkippedEvents } from '../../../log/personal/read/undecryptable.js'
 import { asStored } from '../../../log/read/event.js'
-import type { KeyUse } from '../../../log/read/key-use.js'
 import type { Session } from '../../../log/read/session.js'
-import { isUndecryptable, SkippedEvents } from '../../../log/read/undecryptable.js'
 import type { Failure, RecordedEvent } from '../../../types/index.js'
 import { HOW_TO_READ } from '../encrypted-errors.js'
 import type { HandlerJob } from '../job.js'
 import type { CheckedConsumerOptions } from '../options.js'
-import type { Deferral, Outcome } from '../run/retries.js'
+import type { Deferral, FailureAction } from '../run/retries.js'
 import { passingErrorIn, waitFor, warnOfWait } from '../store-waits.js'
 
 export const PARKED = 'The event is parked until you call consumers.retry() or skip().'
@@ -54,7 +54,6 @@ export class FailureReports {
   readonly #options: CheckedConsumerOptions
   readonly #skipped: SkippedEvents
   readonly #session: Session
-  readonly #hasWarnedOf = { failure: false, parking: false }
 
   constructor({ name, options, context }: HandlerJob) {
     this.#session = context.session
@@ -83,7 +82,7 @@ export class FailureReports {
   }
 
   /** Calls the listeners for the outcome. Without a listener, the first failure and the first parking raise a warning instead. */
-  report(failure: Failure, outcome: Outcome, use?: KeyUse): void {
+  report(failure: Failure, outcome: FailureAction, use?: KeyUse): void {
     const { onPaused, onRetry, onParked } = this.#options
     const listener = outcome === 'park' ? onParked : onRetry
     if (listener === undefined)
@@ -93,8 +92,7 @@ export class FailureReports {
   }
 
   #warnOnce(kind: 'failure' | 'parking', { event, error }: Failure, use: KeyUse): void {
-    if (this.#hasWarnedOf[kind]) return
-    this.#hasWarnedOf[kind] = true
+    if (!isFirstWarningOf(this, kind)) return
     // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = use !== undefined
     const text = isPrivate ? `${withheld(error)} ${HOW_TO_READ}` : textOf(error)

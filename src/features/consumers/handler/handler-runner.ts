@@ -5,8 +5,8 @@ import { impersonalSummary } from '../../../base/impersonal.js'
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { isThenable } from '../../../base/thenable.js'
 import { syncStore } from '../../../log/close.js'
+import type { HandlerAttempt, KeyUse } from '../../../log/personal/read/key-use.js'
 import { readEvents } from '../../../log/read/by-position.js'
-import type { Attempt, KeyUse } from '../../../log/read/key-use.js'
 import type { Checkpoint, RecordedEvent } from '../../../types/index.js'
 import { savedMessage } from '../encrypted-errors.js'
 import type { HandlerJob } from '../job.js'
@@ -18,7 +18,7 @@ import type { PreparedRun } from '../run/start.js'
 import type { Key } from '../state/key.js'
 import type { RunState } from '../state/records.js'
 import type { CrashDetector } from './crashes.js'
-import { EventDelivery, type Origin, trackAttempt } from './delivery.js'
+import { type DeliveryOwner, EventDelivery, trackAttempt } from './delivery.js'
 import { causeOf, deferralOf, FailureReports, textOf } from './failures.js'
 import { RunningHandlers } from './running-handlers.js'
 
@@ -31,7 +31,7 @@ export class HandlerRunner implements DeliveryStrategy {
   saving: Promise<void> | undefined
   readonly #consumer: LogConsumer
   readonly #job: HandlerJob
-  readonly #origin: Origin
+  readonly #origin: DeliveryOwner
   readonly #crashes: CrashDetector
   readonly #failures: FailureReports
   /**
@@ -198,7 +198,7 @@ export class HandlerRunner implements DeliveryStrategy {
     key: Key,
     event: RecordedEvent,
     delivery: EventDelivery,
-    tracked: Attempt | undefined,
+    tracked: HandlerAttempt | undefined,
   ): void {
     this.handlers.add(delivery)
     // Make a test's manual clock wait for handlers that end in this turn. It cannot wait for those that take longer.

@@ -137,7 +137,7 @@ export class OwnedConsumer implements Consumer {
     const ask = (signal: AbortSignal) =>
       context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })
     // After a restore, the position may be that of a lost event.
-    const refuseOtherLog = context.session.guardLog()
+    const refuseOtherLog = context.session.pinLog()
     for (;;) {
       caller?.throwIfAborted()
       refuseOtherLog()

@@ -32,19 +32,19 @@ const POLL_MS = 50
 const answerMs = ({ only }: ConsumerRequest): number => TIMEOUTS.ownerReply + (only?.count ?? 0)
 
 /** Changes a consumer's records. Its writes must carry the tokens. */
-export type Change<T> = (tokens: readonly FencingToken[]) => Promise<T>
+export type RecordsUpdate<T> = (tokens: readonly FencingToken[]) => Promise<T>
 
 /** The leases of consumers among the nodes of a cluster. A consumer runs only on the node that has its lease. */
 export interface ConsumerLeases {
-  /** Returns the fencing token that guards a consumer's saves, or undefined if this node does not hold its lease. */
+  /** Returns the fencing token on which a consumer's saves are conditional, or undefined if this node does not hold its lease. */
   fencingTokenOf(name: string): FencingToken | undefined
   /** Whether any node has the lease, even one that has gone silent. */
   isLeased(name: string): Promise<boolean>
   runsElsewhere(name: string): Promise<boolean>
   /** Runs an owner whenever this node holds the lease, and keeps it on standby otherwise, until the call is aborted. */
-  run(name: string, holding: string, call: OwnerCall, begin: Change<void>): Promise<void>
+  run(name: string, holding: string, call: OwnerCall, begin: RecordsUpdate<void>): Promise<void>
   /** Makes a change under the lease. Rejects if the consumer runs on another node, unless `preempts` is set. */
-  during<T>(name: string, change: Change<T>, preempts: boolean): Promise<T>
+  during<T>(name: string, change: RecordsUpdate<T>, preempts: boolean): Promise<T>
   /** Removes the keys and error messages from the requests and replies that nodes have stored. */
   eraseRequests(): Promise<void>
   /** Calls a consumer on another node. Returns undefined if it is not running there, or does not reply in time. */
@@ -145,7 +145,7 @@ export class ConsumerOwners {
       while (isWanted()) {
         const grant = this.#grant(name, holder.holding)
         const { signal } = grant.ended
-        const begin: Change<void> = async (tokens) => {
+        const begin: RecordsUpdate<void> = async (tokens) => {
           // An owner of an earlier release can finish a request from its old memory even after it has stood by.
           if (own.requests.size > 0) await Promise.allSettled(own.requests)
           grant.tokens = tokens
@@ -223,7 +223,7 @@ export class ConsumerOwners {
   }
 
   /** Changes a stopped consumer, and prevents it from starting meanwhile. Rejects if the consumer is running. */
-  whileStopped<T>(name: string, change: Change<T>): Promise<T> {
+  whileStopped<T>(name: string, change: RecordsUpdate<T>): Promise<T> {
     return this.#changing.run(name, () => {
       if (this.#taken.has(name)) throw this.#runningError(name)
       return this.#change(name, change, false)
@@ -234,7 +234,7 @@ export class ConsumerOwners {
    * Changes a consumer whether it is running or not. Its owner's saves are refused from now on, until that owner has
    * been on standby and has loaded its state again.
    */
-  overrule(name: string, change: Change<void>): Promise<void> {
+  overrule(name: string, change: RecordsUpdate<void>): Promise<void> {
     return this.#changing.run(name, async () => {
       const { holder } = (await readRecord(this.#state, name)) ?? {}
       if (holder !== undefined) this.keepGracePeriod(name, holder)
@@ -247,7 +247,7 @@ export class ConsumerOwners {
     if (!this.#taken.has(name)) this.#overruled.set(name, holder)
   }
 
-  async #change<T>(name: string, change: Change<T>, preempts: boolean): Promise<T> {
+  async #change<T>(name: string, change: RecordsUpdate<T>, preempts: boolean): Promise<T> {
     // An owner on a node keeps its grant, and loses its lease instead.
     if (this.#nodes === undefined || !this.#taken.has(name)) this.#grant(name, '')
     await this.#state.settled()

@@ -4,11 +4,11 @@ import type { CheckedFilter } from '../../../log/read/filter.js'
 import type { Call } from '../../../log/writer.js'
 import type { Checkpoint } from '../../../types/index.js'
 import type { ParkedSelection } from '../parked.js'
-import type { Progress } from '../progress.js'
+import type { OwnerProgress } from '../progress.js'
 
 /** The methods that the writer can call on a running consumer. */
 export interface RunningConsumerCalls {
-  progress(): Promise<Progress>
+  progress(): Promise<OwnerProgress>
   /**
    * Saves all changes so far. Returns the time of the call on the consumer's clock, except from an owner of RPC version
    * 1.

@@ -4,12 +4,12 @@
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../../log/writer.js'
 import type { DeliveryDurability } from '../../../types/index.js'
-import type { Selection } from '../options.js'
-import type { Deferral, Outcome } from '../run/retries.js'
+import type { EventSelection } from '../options.js'
+import type { Deferral, FailureAction } from '../run/retries.js'
 import type { PullRecord } from '../state/records.js'
 
 /** Everything that is needed to create a pull consumer, or to change an existing one. */
-export interface PullDefinition extends Selection {
+export interface PullDefinition extends EventSelection {
   readonly name: string
   readonly pull: PullRecord
   /** Where the consumer starts, if it is new. */
@@ -96,12 +96,12 @@ export const RECEIVE: CallDeclaration<ReceiveRequest, ReceiveReply | undefined> 
  * the event's fault, and `defer` is a `release` that delays the event until a certain time.
  */
 export const ACTIONS = ['done', 'retry', 'fail', 'park', 'release', 'defer', 'renew'] as const
-export type Action = (typeof ACTIONS)[number]
+export type SettleAction = (typeof ACTIONS)[number]
 
 /** One action on one leased event. */
 export interface SettlementEntry extends Deferral {
   readonly position: number
-  readonly action: Action
+  readonly action: SettleAction
   /** If this is set, the entry affects only that lease, and no later lease of the same event. */
   readonly leaseId?: number
   /** Accepts `done` even if the lease is unknown, as it is after a restart of the writer. */
@@ -122,7 +122,7 @@ export interface SettleRequest {
 }
 
 /** `ignored` means that the entry had no effect, for example because its lease had expired. */
-export type EntryResult = Outcome | 'ok' | 'ignored'
+export type EntryResult = FailureAction | 'ok' | 'ignored'
 
 export interface SettleReply extends PullStatus {
   /** One result for each entry, in the same order. */

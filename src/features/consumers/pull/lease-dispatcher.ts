@@ -17,7 +17,7 @@ import {
   releasesOf,
   type SettleRequest,
 } from './calls.js'
-import { Leases } from './leases.js'
+import { EventLeases } from './leases.js'
 import { type AttachedWorker, Workers } from './workers.js'
 
 const MAX_RECEIVERS = 1024
@@ -40,7 +40,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
   readonly #consumer: LogConsumer
   readonly #pull: PullRecord
   readonly #workers: Workers
-  readonly #leases: Leases
+  readonly #leases: EventLeases
   readonly #receivers = new Set<Receiver>()
   readonly #runBy: (time: number) => void
   /** Serialises granting and settling. Both await reads, and neither may see the other's changes half made. */
@@ -58,7 +58,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     this.#consumer = consumer
     this.#pull = pull
     this.#workers = new Workers(() => consumer.alarms.now(), earlier)
-    this.#leases = new Leases(consumer, this.#workers, pull.leaseMs, earlier)
+    this.#leases = new EventLeases(consumer, this.#workers, pull.leaseMs, earlier)
     this.#runBy = consumer.alarms.earliest(() => this.run())
     this.#cautiousUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
   }

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../../../base/errors.js'
 import { randomInt } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
+import { isFirstWarningOf, warn } from '../../../base/warnings.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import { PARKED, shortened } from '../handler/failures.js'
 import type { LogConsumer } from '../run/consumer.js'
@@ -33,7 +33,7 @@ interface ActiveLease {
   isStarted: boolean
 }
 
-export class Leases {
+export class EventLeases {
   readonly #consumer: LogConsumer
   readonly #workers: Workers
   readonly #leaseMs: number
@@ -48,7 +48,6 @@ export class Leases {
   /** Earlier runs may have delivered the events up to this position. */
   readonly #earlierUpTo: number
   #grantedUpTo: number
-  readonly #hasWarnedOf = { ambiguity: false, parking: false }
   #toInherit: LeasingRecord['leases']
   /** Starts at a random number, so that different runs use different ids. */
   #lastId = randomInt(0, 2 ** 47)
@@ -229,8 +228,7 @@ export class Leases {
 
   /** Warns once per run. The reason must not quote a worker's message or a payload, which may be personal data. */
   warnOfParking(position: number, reason: string): void {
-    if (this.#hasWarnedOf.parking) return
-    this.#hasWarnedOf.parking = true
+    if (!isFirstWarningOf(this, 'parking')) return
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The consumer '${this.#consumer.state.name}' has given up on the event at position ${position}. ${reason} ${PARKED} This warning appears once, and consumers.parked() lists all such events.`,
@@ -238,8 +236,8 @@ export class Leases {
   }
 
   #warnIfAmbiguous(key: Key): void {
-    if (this.#hasWarnedOf.ambiguity || this.#ended.get(key)?.position !== key.nextPosition) return
-    this.#hasWarnedOf.ambiguity = true
+    if (this.#ended.get(key)?.position !== key.nextPosition) return
+    if (!isFirstWarningOf(this, 'ambiguity')) return
     warn(
       'TETRALOG_AMBIGUOUS_LEASE',
       `A worker of the consumer '${this.#consumer.state.name}' has settled a redelivered event by its position, which may have ended another worker's lease. Pass the lease that came with the event instead.`,

@@ -21,10 +21,10 @@ import {
   attemptsOf,
   consumerName,
   delaysOf,
+  type EventSelection,
   leaseMsOf,
   type Order,
   orderingOf,
-  type Selection,
 } from '../options.js'
 import { filtersIdOf } from '../ownership/handover.js'
 import type { PullRecord } from '../state/records.js'
@@ -114,7 +114,7 @@ export function checkDefinition(given: PullDefinition): PullDefinition {
 }
 
 /** See `WorkerIdentity.selection`. */
-export const selectionOf = ({ filters, order, due }: Selection): string =>
+export const selectionOf = ({ filters, order, due }: EventSelection): string =>
   `${order}:${filtersIdOf(filters)}${due ? stringifyJson(due) : ''}`
 
 function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undefined {

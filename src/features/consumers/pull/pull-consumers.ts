@@ -19,7 +19,7 @@ import { unlessAborted } from '../../../base/loop/abort.js'
 import { Locks } from '../../../base/loop/locks.js'
 import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
-import type { Change } from '../ownership/owners.js'
+import type { RecordsUpdate } from '../ownership/owners.js'
 import type { OwnerReply } from '../ownership/protocol.js'
 import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../state/records.js'
 import {
@@ -54,7 +54,7 @@ export interface OtherNodes {
   preempt<T>(name: string, work: () => Promise<T>): Promise<T>
 }
 
-export class PullConsumers {
+export class PullConsumerRegistry {
   /** Set if the store is a cluster node. */
   nodes: OtherNodes | undefined
   readonly #contextOf: () => PullContext
@@ -263,7 +263,7 @@ export class PullConsumers {
   }
 
   /** Changes a consumer while it is stopped. A pull consumer is stopped for the change, and its receivers wait. */
-  whileStopped<T>(name: string, change: Change<T>): Promise<T> {
+  whileStopped<T>(name: string, change: RecordsUpdate<T>): Promise<T> {
     return this.#locks.run(name, async () => {
       const run = (): Promise<T> => this.#contextOf().owners.whileStopped(name, change)
       const record = await this.#record(name).catch(nullIfLost)

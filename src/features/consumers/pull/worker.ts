@@ -91,7 +91,7 @@ export class Worker implements Consumer {
   private constructor(job: HandlerJob) {
     const { context, name, filters, options, holder } = job
     this.#job = job
-    this.#refuseOtherLog = context.session.guardLog()
+    this.#refuseOtherLog = context.session.pinLog()
     const { holding: id, host, pid } = holder
     this.#identity = {
       id,
@@ -193,11 +193,11 @@ export class Worker implements Consumer {
   /** A restore rejects only pending calls, and a worker that is busy or on standby may have none. So this throws for it. */
   #refuseIfRestored(): void {
     const refuseOtherLog = this.#refuseOtherLog
-    this.#refuseOtherLog = this.#job.context.session.guardLog()
+    this.#refuseOtherLog = this.#job.context.session.pinLog()
     try {
       refuseOtherLog()
     } catch (error) {
-      // The guard also throws if the token's limits have changed, which does not concern a new call.
+      // The check also throws if the token's limits have changed, which does not concern a new call.
       if (isLogReplaced(error)) throw error
     }
   }

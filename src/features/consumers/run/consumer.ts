@@ -17,7 +17,7 @@ import { syncStore } from '../../../log/close.js'
 import { CLOSING_MS } from '../options.js'
 import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/protocol.js'
 import { type ParkedSelection, passDeleted, retryParked, skipParked } from '../parked.js'
-import { type Progress, progressOf } from '../progress.js'
+import { type OwnerProgress, progressOf } from '../progress.js'
 import type { PullRecord } from '../state/records.js'
 import type { ConsumerState } from '../state/state.js'
 import { stepsStarted } from '../step-keys.js'
@@ -122,7 +122,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return this.#reader.isLive && isIdle && this.#loading === undefined
   }
 
-  async progress(): Promise<Progress> {
+  async progress(): Promise<OwnerProgress> {
     const { state } = this
     const { schedule, waiting, context } = state
     if (this.timers)

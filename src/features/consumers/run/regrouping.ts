@@ -9,7 +9,7 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { DueEntry } from '../../../log/state/due-queue.js'
 import type { RecordedEvent } from '../../../types/index.js'
-import type { Selection } from '../options.js'
+import type { EventSelection } from '../options.js'
 import {
   countExpiredOfKey,
   deliverable,
@@ -25,7 +25,7 @@ import { scheduleTimer } from './timers.js'
 /** How many timers are read at a time. */
 const PAGE = 1024
 
-type Grouping = Pick<Selection, 'order' | 'due'>
+type Grouping = Pick<EventSelection, 'order' | 'due'>
 /** An unfinished event, with the record that a key has if it begins with that event. */
 type Unfinished = readonly [event: RecordedEvent, record: KeyRecord]
 

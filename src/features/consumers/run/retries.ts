@@ -66,7 +66,7 @@ export interface Deferral {
 }
 
 /** What follows a failure. `pause` is a retry that also announces an outage. */
-export type Outcome = 'retry' | 'pause' | 'park' | 'stop'
+export type FailureAction = 'retry' | 'pause' | 'park' | 'stop'
 
 export class Retries {
   readonly outage: OutageDetector
@@ -193,7 +193,7 @@ export class Retries {
    * Records a failed attempt at a running key's next event. The key then waits for a retry or is parked, unless the
    * outcome is `stop`, in which case the caller must stop the consumer.
    */
-  failed(key: Key, failure: FailedAttempt): Outcome {
+  failed(key: Key, failure: FailedAttempt): FailureAction {
     const { cause, message, summary, error, isExpiry, attempts = 1 } = failure
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options

@@ -14,7 +14,7 @@ import { checkpointBefore, Follower, type FollowStart } from '../../../log/subsc
 import type { Checkpoint } from '../../../types/index.js'
 import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
 import { CrashDetector } from '../handler/crashes.js'
-import type { Origin } from '../handler/delivery.js'
+import type { DeliveryOwner } from '../handler/delivery.js'
 import type { Job } from '../job.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
@@ -36,7 +36,7 @@ import { needsRegrouping, refuseWithoutDue, regroup } from './regrouping.js'
 const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
 
 export interface PreparedRun {
-  readonly origin: Origin
+  readonly origin: DeliveryOwner
   readonly state: ConsumerState
   readonly crashes: CrashDetector
   /** Events that an earlier owner finished but could not save. */

@@ -4,7 +4,7 @@
 import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import { isOutdated } from '../../snapshots/outdated.js'
-import type { Selection } from '../options.js'
+import type { EventSelection } from '../options.js'
 import { eventsOfKey, type KeyRecord, keyOf, pendingAt } from './key.js'
 
 /**
@@ -19,7 +19,7 @@ export const ERASED =
  */
 export async function withoutDeleted(
   { session }: StoreContext,
-  consumer: Selection,
+  consumer: EventSelection,
   key: string,
   record: KeyRecord,
 ): Promise<KeyRecord | undefined> {

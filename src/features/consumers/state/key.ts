@@ -13,7 +13,7 @@ import type { Session } from '../../../log/read/session.js'
 import { withoutSystemEvents } from '../../../log/read/system-events.js'
 import type { Window } from '../../../log/read/window.js'
 import type { EventType, RecordedEvent } from '../../../types/index.js'
-import type { Order, Selection } from '../options.js'
+import type { EventSelection, Order } from '../options.js'
 
 /** An event as the schedule sees it. It is the whole event for a handler, and only its position for a pull consumer. */
 export interface Positioned {
@@ -186,7 +186,7 @@ export function filtersOf(
 /** Queries the events of a key. The filters do not apply to a timer, because it stays scheduled when they change. */
 export function eventsOfKey(
   session: Session,
-  { filters, order, due }: Selection,
+  { filters, order, due }: EventSelection,
   key: string,
   window: Window,
 ): LogQuery<EventType> {
@@ -197,7 +197,7 @@ export function eventsOfKey(
 /** Counts the expired events of a key. Without an order, its one event is known to match, which a purge would hide. */
 export const countExpiredOfKey = (
   session: Session,
-  { filters, order }: Selection,
+  { filters, order }: EventSelection,
   key: string,
   range: Pick<Window, 'after' | 'asOf'>,
 ): Promise<number> =>

@@ -11,11 +11,11 @@ import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../../types/index.js'
 import type { RunMarker } from '../handler/crashes.js'
-import type { Selection } from '../options.js'
+import type { EventSelection } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
 import { type KeyRecord, pendingAt, type StoreWait } from './key.js'
 
-export interface ConsumerRecord extends Selection, RunState {
+export interface ConsumerRecord extends EventSelection, RunState {
   /** The checkpoint. Every event up to here is done, belongs to a waiting key, or is scheduled as a timer. */
   readonly after: Checkpoint | number
   /** The positions of finished events after the checkpoint. */

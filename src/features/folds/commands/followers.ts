@@ -2,7 +2,7 @@
 // it runs the waiting commands, its followers, in one synchronous loop. Each decides on the events of those before it,
 // and its append fails unless the previous one succeeds. A follower whose decision does not stand queues again.
 import { now } from '../../../base/platform.js'
-import type { Claim, Turn } from '../../../log/decision-locks.js'
+import type { LockRequest, Turn } from '../../../log/decision-locks.js'
 import type { CommandAttempt } from './attempt.js'
 import { type Basis, basisOf } from './basis.js'
 import type { DecisionAppend } from './decision-append.js'
@@ -13,7 +13,7 @@ const MAX_COMMANDS = 128
 const MAX_MS = 4
 
 /** A command, as the other commands on its input see it. */
-export interface QueuedCommand<S> extends Claim, CommandRequest<S> {
+export interface QueuedCommand<S> extends LockRequest, CommandRequest<S> {
   /** Whether its node has to catch up with the journal first. */
   readonly mustCatchUp: boolean
   /** Whether it can decide on pending events. Neither this nor the methods may throw, because the leader's append is already queued. */

@@ -13,13 +13,13 @@ import { loadState } from '../load.js'
 import type { Advance } from './advance.js'
 import type { DecisionAppend } from './decision-append.js'
 import { firstCopy } from './own-state.js'
-import type { CommandRequest, Outcome } from './request.js'
+import type { CommandOutcome, CommandRequest } from './request.js'
 
 /** Waits for an append, and returns the command's outcome. `onStored` is called as soon as there is a receipt. */
 export async function outcomeOf<S>(
   append: DecisionAppend<S>,
   onStored: ((receipt: Receipt) => void) | undefined,
-): Promise<Outcome<S>> {
+): Promise<CommandOutcome<S>> {
   const receipt = await append.receipt
   append.isStored = true
   try {
@@ -36,7 +36,7 @@ export function loadedOutcome<S>(
   request: CommandRequest<S>,
   { state, offset }: StateAtOffset<S>,
   receipt: Receipt,
-): Outcome<S> {
+): CommandOutcome<S> {
   const clone = firstCopy(request, state)
   return { state: clone ? clone.state : state, offset, receipt }
 }
@@ -44,7 +44,7 @@ export function loadedOutcome<S>(
 function outcomeAfter<S>(
   append: DecisionAppend<S>,
   receipt: Receipt,
-): Outcome<S> | Promise<Outcome<S>> {
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
   const { request, advance } = append
   const { context, fold, input } = request
   const { own, isGuess } = append.basis
@@ -76,7 +76,7 @@ function afterAdvance<S>(
   { clone, snapshot }: Advance<S>,
   receipt: Receipt,
   isStoredAsApplied: boolean,
-): Outcome<S> | Promise<Outcome<S>> {
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
   if (!isStoredAsApplied) return loadAfter(request, receipt)
   if (snapshot) own?.saveIfDue(snapshot, receipt)
   if (isLast) own?.putBack(clone, receipt)
@@ -93,7 +93,7 @@ async function readAndApply<S>(
   receipt: Receipt,
   known: readonly RecordedEvent[] | undefined,
   isComplete: boolean,
-): Promise<Outcome<S>> {
+): Promise<CommandOutcome<S>> {
   const { request } = append
   const { context, fold, input } = request
   const { entity, facts, ownFilters } = input
@@ -124,7 +124,7 @@ function applied<S>(
   receipt: Receipt,
   state: S,
   count: number,
-): Outcome<S> {
+): CommandOutcome<S> {
   const clone = own?.copyChanged(state, count)
   if (clone) own?.putBack(clone, receipt)
   return { state: clone ? clone.state : state, offset: request.input.offsetAfter(receipt), receipt }
@@ -134,7 +134,7 @@ function applied<S>(
 async function loadForDuplicate<S>(
   request: CommandRequest<S>,
   duplicate: Receipt,
-): Promise<Outcome<S>> {
+): Promise<CommandOutcome<S>> {
   const { context, fold, input, options } = request
   const key = options.idempotencyKey
   const receipt = key ? await originalReceipt(context.session, key, duplicate) : duplicate
@@ -142,7 +142,10 @@ async function loadForDuplicate<S>(
 }
 
 /** Loads the state after the append, or the current one if the earlier state can no longer be built. */
-async function loadAfter<S>(request: CommandRequest<S>, receipt: Receipt): Promise<Outcome<S>> {
+async function loadAfter<S>(
+  request: CommandRequest<S>,
+  receipt: Receipt,
+): Promise<CommandOutcome<S>> {
   const { context, fold, input, options } = request
   const bounds = { asOf: receipt.lastPosition, isQuiet: true }
   const loaded = await loadState(context, fold, input, bounds, false).catch((error: unknown) => {

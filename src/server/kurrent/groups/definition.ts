@@ -4,7 +4,7 @@ import { describe } from '../../../base/describe.js'
 import { GROUP_PREFIX } from '../../../base/system-events.js'
 import type { Store } from '../../../store.js'
 import type { ConsumerInfo } from '../../../types/index.js'
-import { escaped, GrpcError, type Status } from '../../grpc/status.js'
+import { escaped, GrpcError, type StatusName } from '../../grpc/status.js'
 import { invalid } from '../errors.js'
 import type { RequestedSettings } from '../messages/groups.js'
 import type { FilterOptions } from '../messages/shared.js'
@@ -31,7 +31,7 @@ export interface Settings
   readonly strategy: (typeof STRATEGIES)[number]
 }
 
-export interface Definition extends GroupName {
+export interface GroupDefinition extends GroupName {
   /** Changes with every Create and Update, so that other servers notice them. */
   readonly id: string
   readonly settings: Settings
@@ -43,7 +43,7 @@ export interface Definition extends GroupName {
 }
 
 export interface StoredGroup {
-  readonly definition: Definition
+  readonly definition: GroupDefinition
   readonly consumer: ConsumerInfo
 }
 
@@ -64,7 +64,7 @@ export const consumerOf = ({ stream, group }: GroupName): string =>
   `${GROUP_PREFIX}${stream}::${group}`
 
 export function groupIn(consumer: ConsumerInfo | undefined): StoredGroup | undefined {
-  const definition = consumer?.pull?.metadata as Definition | null | undefined
+  const definition = consumer?.pull?.metadata as GroupDefinition | null | undefined
   return definition?.settings && consumerOf(definition) === consumer?.name
     ? { definition, consumer }
     : undefined
@@ -121,7 +121,7 @@ const about = ({ stream, group }: GroupName): string =>
   `Subscription group ${group} on stream ${stream}`
 
 function groupError(
-  status: Status,
+  status: StatusName,
   exception: string,
   { stream, group }: GroupName,
   message: string,

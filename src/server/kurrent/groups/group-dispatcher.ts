@@ -11,18 +11,18 @@ import type { Lease, RecordedEvent } from '../../../types/index.js'
 import { kurrentErrorOf } from '../errors.js'
 import { textOf } from '../messages/shared.js'
 import { objectIn } from '../metadata.js'
-import { linkIn, present, revisionIn, type View } from '../read/views.js'
+import { linkIn, present, revisionIn, type StreamView } from '../read/views.js'
 import {
   consumerOf,
-  type Definition,
+  type GroupDefinition,
   groupDropped,
   groupIn,
   LEASE_MS,
   timeoutMsOf,
 } from './definition.js'
 import { InFlight } from './in-flight.js'
-import { MAX_UNSENT_BYTES, type Reader } from './reader.js'
-import { LINGER_MS, Settlements, type Verdict } from './settlements.js'
+import { type GroupReader, MAX_UNSENT_BYTES } from './reader.js'
+import { LINGER_MS, type SettlementKind, Settlements } from './settlements.js'
 
 /** How many events to lease at a time until their size is known. */
 const FIRST_RECEIVED = 10
@@ -34,11 +34,11 @@ const WAIT_MS = 60_000
 const CHECK_MS = 1000
 
 export class GroupDispatcher {
-  readonly definition: Definition
-  readonly readers: Reader[] = []
+  readonly definition: GroupDefinition
+  readonly readers: GroupReader[] = []
   readonly #store: Store
   readonly #name: string
-  readonly #view: View
+  readonly #view: StreamView
   /** The head of the log when the first reader joined. */
   readonly #joinedAt: number
   readonly #inFlight: InFlight
@@ -53,7 +53,7 @@ export class GroupDispatcher {
   readonly #answered: number[] = []
   #onWake: (() => void) | undefined
 
-  constructor(store: Store, definition: Definition, view: View, joinedAt: number) {
+  constructor(store: Store, definition: GroupDefinition, view: StreamView, joinedAt: number) {
     this.#joinedAt = joinedAt
     this.definition = definition
     this.#store = store
@@ -80,7 +80,7 @@ export class GroupDispatcher {
     this.#onWake?.()
   }
 
-  join(reader: Reader): void {
+  join(reader: GroupReader): void {
     this.readers.push(reader)
     this.wake()
   }
@@ -89,7 +89,7 @@ export class GroupDispatcher {
    * Removes a reader and releases its events. That does not count as an attempt, because they may only have waited in its
    * buffer.
    */
-  leave(reader: Reader): Promise<void> {
+  leave(reader: GroupReader): Promise<void> {
     const index = this.readers.indexOf(reader)
     if (index >= 0) this.readers.splice(index, 1)
     for (const { position } of this.#inFlight.of(reader)) this.#settle(position, 'release')
@@ -101,7 +101,7 @@ export class GroupDispatcher {
    * Applies an ack or nack. It affects only this reader's events, because another reader may have a different event with the
    * same id.
    */
-  answer(reader: Reader, id: string, verdict: Verdict, reason?: string): void {
+  answer(reader: GroupReader, id: string, verdict: SettlementKind, reason?: string): void {
     const sent = this.#inFlight.withId(id).find((one) => one.reader === reader)
     const late = reader.takeTimedOut(id)
     if (late !== undefined && verdict === 'done') this.#settle(late, verdict)
@@ -140,7 +140,7 @@ export class GroupDispatcher {
     if (found?.definition.id !== this.definition.id) throw groupDropped(this.definition)
   }
 
-  #settle(position: number, verdict: Verdict, reason?: string): void {
+  #settle(position: number, verdict: SettlementKind, reason?: string): void {
     this.#inFlight.remove(position)
     this.#settlements.add(position, verdict, reason)
     this.#answered.push(position)
@@ -222,7 +222,7 @@ export class GroupDispatcher {
       const wanted = new Set(await this.#view.select(candidates, this.#stop, this.#joinedAt))
       // Before skipping events, check that the group was not recreated with another filter that wants them.
       if (wanted.size < events.length) await this.#refuseIfChanged()
-      const full = new Set<Reader>()
+      const full = new Set<GroupReader>()
       let blocked = 0
       for (const { event, attempt } of leases) {
         if (!wanted.has(event)) {
@@ -255,7 +255,7 @@ export class GroupDispatcher {
   }
 
   /** Chooses the reader for an event. Only the pinned strategies may return a reader that has no room. */
-  #readerFor(event: RecordedEvent): Reader | undefined {
+  #readerFor(event: RecordedEvent): GroupReader | undefined {
     const {
       readers,
       definition: {
@@ -265,7 +265,7 @@ export class GroupDispatcher {
     if (strategy === 'DispatchToSingle') return readers.find(({ room }) => room > 0)
     if (strategy === 'RoundRobin') {
       for (let tried = 0; tried < readers.length; tried++) {
-        const reader = readers[this.#next++ % readers.length] as Reader
+        const reader = readers[this.#next++ % readers.length] as GroupReader
         if (reader.room > 0) return reader
       }
       return undefined

@@ -8,17 +8,17 @@ import type { Requests } from '../../grpc/methods.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
 import { Empty } from '../../grpc/schema.js'
 import { cutOff, stopping } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { invalid } from '../errors.js'
 import { CreateRequest, DeleteRequest, GroupRequest } from '../messages/groups.js'
 import { END, textOf } from '../messages/shared.js'
 import { positionFrom, refuseAhead } from '../read/positions.js'
-import { type View, viewOf } from '../read/views.js'
+import { type StreamView, viewOf } from '../read/views.js'
 import {
   attemptsOf,
   consumerOf,
-  type Definition,
   findGroup,
+  type GroupDefinition,
   type GroupName,
   groupExists,
   groupFull,
@@ -28,13 +28,13 @@ import {
 } from './definition.js'
 import { GroupDispatcher } from './group-dispatcher.js'
 import { refuseFollowingParked } from './parked.js'
-import { Reader } from './reader.js'
-import type { Verdict } from './settlements.js'
+import { GroupReader } from './reader.js'
+import type { SettlementKind } from './settlements.js'
 
 const DEFAULT_BUFFER_SIZE = 10
 const MAX_BUFFER_SIZE = 10_000
 /** Indexed by the action of a nack: unknown, park, retry, skip and stop. */
-const VERDICTS: readonly Verdict[] = ['retry', 'park', 'retry', 'done', 'done']
+const VERDICTS: readonly SettlementKind[] = ['retry', 'park', 'retry', 'done', 'done']
 
 export class Groups {
   /** Both are by the name of the consumer. */
@@ -45,7 +45,7 @@ export class Groups {
     return this.#dispatchers.get(consumerOf(name))
   }
 
-  async create(call: Call, request: Buffer): Promise<void> {
+  async create(call: KurrentCall, request: Buffer): Promise<void> {
     const { store } = call
     const given = definitionIn(request)
     const { stream, filter, start } = given
@@ -62,7 +62,7 @@ export class Groups {
   }
 
   /** Keeps the checkpoint and the filter. */
-  async update(call: Call, request: Buffer): Promise<void> {
+  async update(call: KurrentCall, request: Buffer): Promise<void> {
     const { store } = call
     const given = definitionIn(request)
     await this.#locks.run(consumerOf(given), async () => {
@@ -73,7 +73,7 @@ export class Groups {
     await call.answer(Empty, {})
   }
 
-  async delete(call: Call, request: Buffer): Promise<void> {
+  async delete(call: KurrentCall, request: Buffer): Promise<void> {
     const name = groupNameOf(DeleteRequest.decode(request).options)
     await this.#locks.run(consumerOf(name), async () => {
       await findGroup(call.store, name)
@@ -83,7 +83,7 @@ export class Groups {
     await call.answer(Empty, {})
   }
 
-  async read(call: Call, requests: Requests): Promise<void> {
+  async read(call: KurrentCall, requests: Requests): Promise<void> {
     const { exchange } = call
     const first = await requests.next()
     const options = first.done ? undefined : GroupRequest.decode(first.value).options
@@ -118,11 +118,11 @@ export class Groups {
   }
 
   async #join(
-    call: Call,
+    call: KurrentCall,
     name: GroupName,
     capacity: number,
     hasStructuredIds: boolean,
-  ): Promise<[GroupDispatcher, Reader]> {
+  ): Promise<[GroupDispatcher, GroupReader]> {
     const { store } = call
     await this.dispatcherOf(name)?.flush()
     const { definition } = await findGroup(store, name)
@@ -136,7 +136,7 @@ export class Groups {
     }
     const { maxReaders = 0 } = definition.settings
     if (maxReaders > 0 && dispatcher.readers.length >= maxReaders) throw groupFull(name)
-    const reader = new Reader(call, capacity, hasStructuredIds, dispatcher.wake)
+    const reader = new GroupReader(call, capacity, hasStructuredIds, dispatcher.wake)
     reader.send({ confirmation: { id: `${name.stream}::${name.group}` } })
     dispatcher.join(reader)
     return [dispatcher, reader]
@@ -153,7 +153,7 @@ export class Groups {
   }
 }
 
-function definitionIn(request: Buffer): Definition {
+function definitionIn(request: Buffer): GroupDefinition {
   const {
     oldStream,
     stream,
@@ -176,8 +176,8 @@ function definitionIn(request: Buffer): Definition {
 
 async function save(
   store: Store,
-  definition: Definition,
-  view: View,
+  definition: GroupDefinition,
+  view: StreamView,
   from?: number,
 ): Promise<void> {
   const { settings } = definition

@@ -1,12 +1,12 @@
 // Tracks the events that were sent to a group's readers and not yet acknowledged, and times them out.
 import { clearTimeout, now, setTimeout } from '../../../base/platform.js'
-import type { Reader } from './reader.js'
+import type { GroupReader } from './reader.js'
 
 export interface InFlightEvent {
   readonly position: number
   /** The id that an ack or nack names. Events of different streams may share it. */
   readonly id: string
-  readonly reader: Reader
+  readonly reader: GroupReader
   readonly at: number
 }
 
@@ -23,7 +23,7 @@ export class InFlight {
     this.#onTimeout = onTimeout
   }
 
-  add(position: number, id: string, reader: Reader): void {
+  add(position: number, id: string, reader: GroupReader): void {
     const sent = { position, id, reader, at: now() }
     this.#byPosition.set(position, sent)
     this.#byId.set(id, [...this.withId(id), sent])
@@ -49,7 +49,7 @@ export class InFlight {
     return this.#byPosition.keys()
   }
 
-  of(reader: Reader): InFlightEvent[] {
+  of(reader: GroupReader): InFlightEvent[] {
     return [...this.#byPosition.values()].filter((sent) => sent.reader === reader)
   }
 

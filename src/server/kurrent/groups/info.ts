@@ -1,6 +1,6 @@
 // The calls GetInfo and List. The readers that they show are those of this server.
 import type { Store } from '../../../store.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { type GroupInfo, InfoRequest, InfoResponse, ListRequest } from '../messages/groups.js'
 import { END } from '../messages/shared.js'
 import { ALL, streamName } from '../names.js'
@@ -8,14 +8,14 @@ import { revisionIn, viewOf } from '../read/views.js'
 import { findGroup, groupIn, groupNameOf, noSuchGroup, type StoredGroup } from './definition.js'
 import type { Groups } from './groups.js'
 
-export async function getInfo(call: Call, request: Buffer, groups: Groups): Promise<void> {
+export async function getInfo(call: KurrentCall, request: Buffer, groups: Groups): Promise<void> {
   const name = groupNameOf(InfoRequest.decode(request).options)
   await groups.dispatcherOf(name)?.flush()
   const info = await infoOf(call.store, groups, await findGroup(call.store, name))
   await call.answer(InfoResponse, { groups: [info] })
 }
 
-export async function list(call: Call, request: Buffer, groups: Groups): Promise<void> {
+export async function list(call: KurrentCall, request: Buffer, groups: Groups): Promise<void> {
   const source = ListRequest.decode(request).options?.source
   const stream = source && (source.all ? ALL : streamName(source.stream))
   const infos: GroupInfo[] = []

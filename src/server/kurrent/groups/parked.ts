@@ -4,9 +4,9 @@ import type { Store } from '../../../store.js'
 import type { Parked } from '../../../types/index.js'
 import { Empty } from '../../grpc/schema.js'
 import { GrpcError } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { ReplayRequest } from '../messages/groups.js'
-import type { Request } from '../read/request.js'
+import type { KurrentRead } from '../read/request.js'
 import { Responses } from '../read/responses.js'
 import { presentLink } from '../read/views.js'
 import { consumerOf, findGroup, type GroupName, groupNameOf } from './definition.js'
@@ -32,9 +32,9 @@ async function listParked({ consumers }: Store, name: GroupName): Promise<Parked
 }
 
 export async function readParked(
-  { store, exchange }: Call,
+  { store, exchange }: KurrentCall,
   name: GroupName,
-  request: Request,
+  request: KurrentRead,
 ): Promise<void> {
   const {
     view,
@@ -62,7 +62,7 @@ export async function readParked(
 }
 
 export async function replayParked(
-  call: Call,
+  call: KurrentCall,
   request: Buffer,
   flush: (name: GroupName) => unknown,
 ): Promise<void> {

@@ -2,7 +2,7 @@
 import { now } from '../../../base/platform.js'
 import { basicOf } from '../../core/access.js'
 import { Outbox } from '../../grpc/outbox.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { GroupResponse, type ReaderInfo } from '../messages/groups.js'
 
 /** A reader gets no more events while its connection has this many unsent bytes. */
@@ -10,8 +10,8 @@ export const MAX_UNSENT_BYTES = 1024 * 1024
 const KEPT_TIMED_OUT = 1000
 const KEPT_TIMES = 1000
 
-export class Reader {
-  readonly call: Call
+export class GroupReader {
+  readonly call: KurrentCall
   readonly hasStructuredIds: boolean
   /** The number of events that it has not acknowledged yet. */
   inFlight = 0
@@ -26,7 +26,7 @@ export class Reader {
   #sent = 0
   #sentAtLastInfo = 0
 
-  constructor(call: Call, capacity: number, hasStructuredIds: boolean, onRoom: () => void) {
+  constructor(call: KurrentCall, capacity: number, hasStructuredIds: boolean, onRoom: () => void) {
     this.call = call
     this.#capacity = capacity
     this.hasStructuredIds = hasStructuredIds

@@ -3,7 +3,7 @@ import { Mutex } from '../../../base/loop/mutex.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
 import type { Consumers } from '../../../types/index.js'
 
-export type Verdict = 'done' | 'retry' | 'park' | 'release' | 'renew'
+export type SettlementKind = 'done' | 'retry' | 'park' | 'release' | 'renew'
 
 /** The Node.js clients send each ack in its own message, so acks are collected for this long. */
 export const LINGER_MS = 5
@@ -26,7 +26,7 @@ export class Settlements {
     this.#onError = onError
   }
 
-  add(position: number, verdict: Verdict, reason?: string): void {
+  add(position: number, verdict: SettlementKind, reason?: string): void {
     const error = reason?.slice(0, MAX_REASON_LENGTH).toWellFormed()
     if (this.#next !== undefined && !fits(this.#next, position, error)) void this.flush()
     this.#timer ??= setTimeout(() => void this.flush(), LINGER_MS)
@@ -46,7 +46,7 @@ export class Settlements {
   }
 
   async #settle(batch: Batch): Promise<void> {
-    const lists: Record<Verdict, number[]> = {
+    const lists: Record<SettlementKind, number[]> = {
       done: [],
       retry: [],
       park: [],
@@ -59,7 +59,7 @@ export class Settlements {
 }
 
 interface Batch {
-  readonly verdicts: Map<number, Verdict>
+  readonly verdicts: Map<number, SettlementKind>
   error: string | undefined
 }
 

@@ -1,5 +1,5 @@
 // An event as clients append it.
-import type { Reader } from '../../grpc/protobuf.js'
+import type { ProtoReader } from '../../grpc/protobuf.js'
 import {
   type Allowance,
   bytes,
@@ -25,7 +25,7 @@ export const ProposedEvent: Type<ProposedEvent> = {
   write: ProposedFields.write,
 }
 
-function readEvent(reader: Reader, left: Allowance): ProposedEvent {
+function readEvent(reader: ProtoReader, left: Allowance): ProposedEvent {
   const event: ProposedEvent = {}
   while (nextField(reader, left)) {
     if (reader.field === 1) event.id = readId(reader.message(), left)
@@ -40,7 +40,7 @@ function readEvent(reader: Reader, left: Allowance): ProposedEvent {
   return event
 }
 
-function readId(reader: Reader, left: Allowance): Uuid {
+function readId(reader: ProtoReader, left: Allowance): Uuid {
   const id: Uuid = {}
   while (nextField(reader, left)) {
     if (reader.field === 1) id.structured = StructuredUuid.read(reader, left)
@@ -50,7 +50,7 @@ function readId(reader: Reader, left: Allowance): Uuid {
   return id
 }
 
-function readProperty(reader: Reader, left: Allowance): ValueOf<typeof Property> {
+function readProperty(reader: ProtoReader, left: Allowance): ValueOf<typeof Property> {
   const property: ValueOf<typeof Property> = {}
   while (nextField(reader, left)) {
     if (reader.field === 1) property.key = reader.string()

@@ -1,7 +1,7 @@
 // The messages that several of KurrentDB's services use. Fields that Tetralog neither reads nor writes are left out.
 
 import { readUuid, writeUuid } from '../../../log/codec/uuid.js'
-import type { Writer } from '../../grpc/protobuf.js'
+import type { ProtoWriter } from '../../grpc/protobuf.js'
 import {
   bytes,
   entryOf,
@@ -77,12 +77,12 @@ export const Milliseconds = mapped(
 )
 
 /** google.rpc.Status, with one detail. */
-export const Status = message({
+export const StatusMessage = message({
   code: [1, uint],
   message: [2, string],
   detail: [3, message({ typeUrl: [1, string], value: [2, bytes] })],
 })
-export type Status = ValueOf<typeof Status>
+export type StatusMessage = ValueOf<typeof StatusMessage>
 
 /** An entry of an event's system metadata: its type, content type or time. */
 export const Property = entryOf(string)
@@ -135,7 +135,7 @@ export const ResolvedEvent: Type<ResolvedEvent> = {
   },
 }
 
-function writeRecord(writer: Writer, field: number, record: EventRecord): void {
+function writeRecord(writer: ProtoWriter, field: number, record: EventRecord): void {
   const start = writer.beginField(field, EVENT_BYTES)
   if (record.id?.text === undefined) Uuid.write(writer, 1, record.id ?? {})
   else writeWrapped(writer, 1, 2, record.id.text)
@@ -155,7 +155,7 @@ function writeRecord(writer: Writer, field: number, record: EventRecord): void {
 }
 
 /** Writes a message whose only field is a string. */
-function writeWrapped(writer: Writer, field: number, inner: number, text: string): void {
+function writeWrapped(writer: ProtoWriter, field: number, inner: number, text: string): void {
   const start = writer.beginField(field)
   writer.text(inner, text)
   writer.endField(start)

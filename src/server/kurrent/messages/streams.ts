@@ -9,7 +9,7 @@ import {
   Milliseconds,
   Position,
   ResolvedEvent,
-  Status,
+  StatusMessage,
   StreamName,
   Uuid,
   UuidOption,
@@ -27,7 +27,7 @@ const ReadOptions = message({
   uuids: [9, UuidOption],
   control: [10, message({ compatibility: [1, uint] })],
 })
-export type ReadOptions = ValueOf<typeof ReadOptions>
+export type KurrentReadOptions = ValueOf<typeof ReadOptions>
 
 export const ReadRequest = message({ options: [1, ReadOptions] })
 
@@ -86,7 +86,7 @@ export const BatchEnvelope = message({ correlationId: [1, Uuid], isFinal: [4, bo
 
 export const BatchResponse = message({
   correlationId: [1, Uuid],
-  error: [2, Status],
+  error: [2, StatusMessage],
   success: [3, Success],
   stream: [4, StreamName],
   revision: [5, uint],

@@ -2,7 +2,7 @@
 import type { Store } from '../../../store.js'
 import { invalid } from '../errors.js'
 import { commitOf } from '../messages/shared.js'
-import type { View } from './views.js'
+import type { StreamView } from './views.js'
 
 /**
  * Refuses a position beyond the log. It is probably a checkpoint from another store, and waiting for it would silently skip
@@ -22,7 +22,7 @@ export function refuseAhead(commit: number, head: number): void {
  */
 export async function positionFrom(
   store: Store,
-  view: View,
+  view: StreamView,
   revision: number,
   head: number,
 ): Promise<number> {

@@ -1,12 +1,12 @@
 // Serves finite reads. A read includes the requested revision or position, except that a backwards read of $all begins just
 // below it.
 import type { Reading, RecordedEvent } from '../../../types/index.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { END } from '../messages/shared.js'
 import { refuseAhead } from './positions.js'
-import type { Request } from './request.js'
+import type { KurrentRead } from './request.js'
 import { Responses } from './responses.js'
-import { present, revisionIn, type View } from './views.js'
+import { present, revisionIn, type StreamView } from './views.js'
 
 /** Versions or positions, both inclusive. */
 interface Range {
@@ -17,10 +17,10 @@ interface Range {
 /** The number of events that KurrentDB reads at a time. */
 const KURRENT_PAGE = 32
 
-const offsetIn = ({ kind }: View, event: RecordedEvent): number =>
+const offsetIn = ({ kind }: StreamView, event: RecordedEvent): number =>
   kind === 'stream' ? event.version : event.position
 
-export async function read(call: Call, request: Request): Promise<void> {
+export async function read(call: KurrentCall, request: KurrentRead): Promise<void> {
   const { store, exchange } = call
   const {
     view,
@@ -81,14 +81,17 @@ export async function read(call: Call, request: Request): Promise<void> {
 }
 
 /** Like KurrentDB, names the first revision of a truncated stream if the first page of a forward read would be empty. */
-function firstRevisionOf({ at = 0, range, options }: Request): number | undefined {
+function firstRevisionOf({ at = 0, range, options }: KurrentRead): number | undefined {
   const { backwards, count = 0, control } = options
   if (!control?.compatibility || backwards || range === undefined || count === 0) return undefined
   return at + Math.min(count, KURRENT_PAGE) <= range.first ? range.first : undefined
 }
 
 /** Returns the revision of the newest event that the caller can read, so that a loop which pages up to it ends. */
-async function lastShown({ store, exchange }: Call, { view, head }: Request): Promise<number> {
+async function lastShown(
+  { store, exchange }: KurrentCall,
+  { view, head }: KurrentRead,
+): Promise<number> {
   const newest = await store.query(view.filter, { from: head, backwards: true }).first()
   if (newest === undefined) return -1
   if (view.kind === 'stream' || (await view.select([newest], exchange)).length > 0)
@@ -102,7 +105,7 @@ async function lastShown({ store, exchange }: Call, { view, head }: Request): Pr
   return revisionIn(view, newest)
 }
 
-function rangeOf({ view, at = 0, range, head, options }: Request): Range {
+function rangeOf({ view, at = 0, range, head, options }: KurrentRead): Range {
   const { first, last } =
     view.kind === 'stream' ? (range ?? { first: 0, last: -1 }) : { first: 0, last: head }
   if (view.kind === 'all' && at !== END) refuseAhead(at, head)
@@ -111,7 +114,7 @@ function rangeOf({ view, at = 0, range, head, options }: Request): Range {
   return { first, last: Math.min(last, view.kind === 'all' ? from - 1 : from) }
 }
 
-async function exists({ store }: Call, { view, range }: Request): Promise<boolean> {
+async function exists({ store }: KurrentCall, { view, range }: KurrentRead): Promise<boolean> {
   if (view.kind === 'links') return (await store.query(view.filter).first()) !== undefined
   return view.kind === 'all' || range !== undefined
 }

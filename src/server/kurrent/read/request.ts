@@ -1,15 +1,15 @@
 // Resolves the options of a read or subscription into a view, a starting point and the range of visible revisions.
 import { stopping } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { invalid, streamDeleted } from '../errors.js'
 import { END } from '../messages/shared.js'
-import type { ReadOptions } from '../messages/streams.js'
+import type { KurrentReadOptions } from '../messages/streams.js'
 import { ALL, isMetastream } from '../names.js'
-import { type Events, type Format, type View, viewOf } from './views.js'
+import { type EventFormat, type RecordedEvents, type StreamView, viewOf } from './views.js'
 
-export interface Request extends Format {
-  readonly options: ReadOptions
-  readonly view: View
+export interface KurrentRead extends EventFormat {
+  readonly options: KurrentReadOptions
+  readonly view: StreamView
   /** A revision or commit position; `END` for the end, and undefined for the start. */
   readonly at: number | undefined
   /** The visible revisions of a stream; undefined if it does not exist. */
@@ -20,7 +20,10 @@ export interface Request extends Format {
   readonly head: number
 }
 
-export async function requestOf(call: Call, options: ReadOptions): Promise<Request> {
+export async function requestOf(
+  call: KurrentCall,
+  options: KurrentReadOptions,
+): Promise<KurrentRead> {
   const { stream, all, uuids, resolveLinks = false } = options
   const { exchange } = call
   if ((stream === undefined) === (all === undefined))
@@ -46,7 +49,7 @@ export async function requestOf(call: Call, options: ReadOptions): Promise<Reque
   const isMeta = isMetastream(view.name)
   exchange.session?.refuseIfStale((isMeta ? metaVersion : state.last) < seen)
   // The stream's current state applies to the whole call, so later metadata hides nothing from a connected subscriber.
-  const select = (events: Events): Events =>
+  const select = (events: RecordedEvents): RecordedEvents =>
     events.filter((event) => (isMeta ? event.version >= metaVersion : state.shows(event)))
   const ofMeta =
     metaVersion >= 0 && call.owns(view.name) ? { first: metaVersion, last: metaVersion } : undefined

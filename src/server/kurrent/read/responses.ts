@@ -1,18 +1,18 @@
 // Sends the responses of a read or subscription at the pace of its caller.
 
 import { type IsTaken, sendWithBackpressure } from '../../core/backpressure.js'
-import type { Exchange } from '../../grpc/exchange.js'
+import type { GrpcExchange } from '../../grpc/exchange.js'
 import { PIECE_BYTES } from '../../grpc/limits.js'
-import { Writer } from '../../grpc/protobuf.js'
+import { ProtoWriter } from '../../grpc/protobuf.js'
 import { EVENT_BYTES, ResolvedEvent } from '../messages/shared.js'
 import { ReadResponse } from '../messages/streams.js'
 
 export class Responses {
-  readonly #exchange: Exchange
-  readonly #writer = new Writer()
+  readonly #exchange: GrpcExchange
+  readonly #writer = new ProtoWriter()
   #isTaken: IsTaken | undefined
 
-  constructor(exchange: Exchange) {
+  constructor(exchange: GrpcExchange) {
     this.#exchange = exchange
   }
 

@@ -4,19 +4,19 @@ import { dateNow, randomUUID } from '../../../base/platform.js'
 import { isAtEnd } from '../../../log/subscribe/subscription.js'
 import type { Filter } from '../../../types/index.js'
 import { cutOff } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { invalid, streamDeleted } from '../errors.js'
 import { isTombstone } from '../events.js'
 import { END, positionOf } from '../messages/shared.js'
 import { baseOf, metastreamOf, TOMBSTONE_TYPE } from '../names.js'
 import { positionFrom, refuseAhead } from './positions.js'
-import type { Request } from './request.js'
+import type { KurrentRead } from './request.js'
 import { Responses } from './responses.js'
-import { type Events, present, revisionIn } from './views.js'
+import { present, type RecordedEvents, revisionIn } from './views.js'
 
 const DEFAULT_WINDOW = 32
 
-export async function subscribe(call: Call, request: Request): Promise<void> {
+export async function subscribe(call: KurrentCall, request: KurrentRead): Promise<void> {
   const { store, exchange } = call
   const { view, at = -1, head, range, options } = request
   if (options.backwards) throw invalid('A subscription cannot go backwards.')
@@ -32,8 +32,8 @@ export async function subscribe(call: Call, request: Request): Promise<void> {
 }
 
 class Feed {
-  readonly #call: Call
-  readonly #request: Request
+  readonly #call: KurrentCall
+  readonly #request: KurrentRead
   readonly #responses: Responses
   /** The number of positions between two checkpoints. Only filters have them. */
   readonly #interval: number | undefined
@@ -44,7 +44,7 @@ class Feed {
   #revision: number
   #isLive = false
 
-  constructor(call: Call, request: Request, start: number) {
+  constructor(call: KurrentCall, request: KurrentRead, start: number) {
     const {
       at = -1,
       options: { filter },
@@ -91,7 +91,7 @@ class Feed {
   }
 
   /** Resolves with false if the subscriber has stalled or the call is over. */
-  async #send(events: Events): Promise<boolean> {
+  async #send(events: RecordedEvents): Promise<boolean> {
     const { view } = this.#request
     const selected = await view.select(events, this.#call.exchange, this.#request.head)
     let next = 0

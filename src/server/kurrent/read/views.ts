@@ -8,7 +8,7 @@ import { turnsOf } from '../../../log/read/read-turns.js'
 import type { Store } from '../../../store.js'
 import type { Filter, RecordedEvent } from '../../../types/index.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { invalid } from '../errors.js'
 import { asBuffer, computedRecordOf, type Entry, linkTo, recordOf, streamOf } from '../events.js'
 import {
@@ -30,14 +30,14 @@ import {
 import { oldestOf, visibleOf } from '../stream-state.js'
 import { type NameTest, testOf } from './expressions.js'
 
-export type Events = readonly RecordedEvent[]
+export type RecordedEvents = readonly RecordedEvent[]
 
 /** The owner of an abort signal. The owner is passed instead of the signal, because it creates that lazily. */
 interface Cancellable {
   readonly signal: AbortSignal
 }
 
-export interface View {
+export interface StreamView {
   readonly name: string
   /** A stream counts by versions, the others by commit positions. */
   readonly kind: 'stream' | 'links' | 'all'
@@ -47,13 +47,17 @@ export interface View {
    * Keeps the events that belong to the view. A stream's metadata, such as `$maxCount`, does not hide events after `joinedAt`,
    * so that a connected subscriber gets every new event.
    */
-  select(events: Events, reader: Cancellable, joinedAt?: number): Events | Promise<Events>
+  select(
+    events: RecordedEvents,
+    reader: Cancellable,
+    joinedAt?: number,
+  ): RecordedEvents | Promise<RecordedEvents>
   /** Returns the record that a computed stream shows for an event. Undefined means a link to the event itself. */
   entryOf?(event: RecordedEvent): Entry | undefined
 }
 
 /** How a caller wants its events. */
-export interface Format {
+export interface EventFormat {
   readonly resolveLinks: boolean
   readonly hasStructuredIds: boolean
 }
@@ -66,10 +70,10 @@ const SLOW_NAME_MS = 20
 const REST_FACTOR = 4
 const MAX_LINK_BYTES = 1100
 
-export const revisionIn = ({ kind }: View, event: RecordedEvent): number =>
+export const revisionIn = ({ kind }: StreamView, event: RecordedEvent): number =>
   kind === 'stream' ? event.version : commitOf(event.position)
 
-export async function viewOf(whole: Store, name = '', filter?: FilterOptions): Promise<View> {
+export async function viewOf(whole: Store, name = '', filter?: FilterOptions): Promise<StreamView> {
   if (name === ALL) return { name, kind: 'all', ...(await filtered(whole, filter)) }
   if (filter !== undefined) throw invalid('Only $all takes a filter.')
   const query = queryOf(whole, streamName(name))
@@ -82,16 +86,18 @@ export async function viewOf(whole: Store, name = '', filter?: FilterOptions): P
   }
 }
 
-type Selection = Pick<View, 'filter' | 'select' | 'entryOf'>
+type Selection = Pick<StreamView, 'filter' | 'select' | 'entryOf'>
 
 /** Computes the streams of KurrentDB's system projections. */
 function queryOf(whole: Store, name: string): Selection | undefined {
   const [, by, key = ''] = /^\$(ce-|et-|category-|streams$)(.*)/s.exec(name) ?? []
   if (by === undefined) return undefined
-  const ofUsers = (events: Events): Events => events.filter(({ entity }) => !entity.startsWith('$'))
-  const visible: View['select'] = (events, _, joinedAt) =>
+  const ofUsers = (events: RecordedEvents): RecordedEvents =>
+    events.filter(({ entity }) => !entity.startsWith('$'))
+  const visible: StreamView['select'] = (events, _, joinedAt) =>
     visibleOf(whole, ofUsers(events), joinedAt)
-  const oldest: View['select'] = (events, _, joinedAt) => oldestOf(whole, ofUsers(events), joinedAt)
+  const oldest: StreamView['select'] = (events, _, joinedAt) =>
+    oldestOf(whole, ofUsers(events), joinedAt)
   // A category ends at the first dash.
   const category = { entity: key.includes('-') ? [] : { prefix: `${key}-` } }
   switch (by) {
@@ -144,11 +150,11 @@ async function filtered(whole: Store, options: FilterOptions | undefined): Promi
 }
 
 async function matching(
-  events: Events,
+  events: RecordedEvents,
   nameOf: (event: RecordedEvent) => string,
   test: NameTest,
   reader: Cancellable,
-): Promise<Events> {
+): Promise<RecordedEvents> {
   const found: RecordedEvent[] = []
   for (const event of events) {
     const start = now()
@@ -163,10 +169,10 @@ async function matching(
 
 /** Returns an event as a view shows it. Only a link to another event needs a read. */
 export function present(
-  call: Call,
-  view: View,
+  call: KurrentCall,
+  view: StreamView,
   event: RecordedEvent,
-  format: Format,
+  format: EventFormat,
 ): ResolvedEvent | Promise<ResolvedEvent> {
   const { resolveLinks, hasStructuredIds } = format
   const commit = commitOf(event.position)
@@ -190,7 +196,7 @@ export function presentLink(
   target: RecordedEvent,
   stream: string,
   revision: number,
-  { resolveLinks, hasStructuredIds }: Format,
+  { resolveLinks, hasStructuredIds }: EventFormat,
 ): ResolvedEvent {
   const entry = linkTo(target.version, target.entity)
   const link = computedRecordOf(target, entry, stream, revision, hasStructuredIds)
@@ -217,7 +223,7 @@ export const linkIn = (event: RecordedEvent): Target | undefined =>
 
 /** Reads the target of a link. A target that the caller may not read is treated as deleted. */
 async function readTarget(
-  { store, whole }: Call,
+  { store, whole }: KurrentCall,
   { stream, revision: from }: Target,
 ): Promise<RecordedEvent | undefined> {
   if (!isStreamName(stream)) return undefined

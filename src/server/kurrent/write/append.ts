@@ -1,6 +1,6 @@
 // The call Append: one message with options, then one for each event.
 import type { Requests } from '../../grpc/methods.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { invalid, streamDeleted } from '../errors.js'
 import { newEventOf } from '../events.js'
 import { positionOf } from '../messages/shared.js'
@@ -11,7 +11,7 @@ import { commit } from './commit.js'
 
 const OUT_OF_ORDER = 'An append is one message with options, and then one for each event.'
 
-export async function append(call: Call, requests: Requests): Promise<void> {
+export async function append(call: KurrentCall, requests: Requests): Promise<void> {
   const first = await requests.next()
   const options = first.done ? undefined : AppendRequest.decode(first.value).options
   if (options === undefined) throw invalid(OUT_OF_ORDER)

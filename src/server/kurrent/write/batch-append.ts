@@ -7,11 +7,11 @@ import { PIECE_BYTES } from '../../grpc/limits.js'
 import type { Requests } from '../../grpc/methods.js'
 import { Outbox } from '../../grpc/outbox.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
-import { type GrpcError, STATUS, type Status as StatusName, stopping } from '../../grpc/status.js'
-import type { Call } from '../call.js'
-import { invalid, kurrentErrorOf, streamDeleted, TooLarge } from '../errors.js'
+import { type GrpcError, STATUS, type StatusName, stopping } from '../../grpc/status.js'
+import type { KurrentCall } from '../call.js'
+import { AppendTooLarge, invalid, kurrentErrorOf, streamDeleted } from '../errors.js'
 import { newEventOf } from '../events.js'
-import { positionOf, type Status, textOf, type Uuid } from '../messages/shared.js'
+import { positionOf, type StatusMessage, textOf, type Uuid } from '../messages/shared.js'
 import {
   BadRequest,
   BatchEnvelope,
@@ -62,11 +62,11 @@ function partOf(request: Buffer): Part {
   }
 }
 
-export const batchAppend = (call: Call, requests: Requests): Promise<void> =>
+export const batchAppend = (call: KurrentCall, requests: Requests): Promise<void> =>
   new Batches(call).run(requests)
 
 class Batches {
-  readonly #call: Call
+  readonly #call: KurrentCall
   readonly #outbox: Outbox<BatchResponse>
   /** Appends whose last part has not come, by correlation id. */
   readonly #arriving = new Map<string, Append>()
@@ -74,7 +74,7 @@ class Batches {
   #heldBytes = 0
   #wake: (() => void) | undefined
 
-  constructor(call: Call) {
+  constructor(call: KurrentCall) {
     this.#call = call
     this.#outbox = new Outbox(call.exchange, BatchResponse, () => this.#onProgress())
   }
@@ -183,12 +183,17 @@ class Batches {
   }
 }
 
-function statusOf(status: StatusName, message: string, detail: string, value = NO_BYTES): Status {
+function statusOf(
+  status: StatusName,
+  message: string,
+  detail: string,
+  value = NO_BYTES,
+): StatusMessage {
   const typeUrl = `type.googleapis.com/event_store.client.${detail}`
   return { code: STATUS[status], message, detail: { typeUrl, value } }
 }
 
-function conflictOf(violation: ObservedCheck, options: WriteOptions): Status {
+function conflictOf(violation: ObservedCheck, options: WriteOptions): StatusMessage {
   const { stream, actual } = violation
   if (isAboutDeletion(violation)) {
     const { message } = streamDeleted(stream)
@@ -198,9 +203,9 @@ function conflictOf(violation: ObservedCheck, options: WriteOptions): Status {
   return statusOf('ALREADY_EXISTS', conflictMessage(violation), 'WrongExpectedVersion', detail)
 }
 
-function failureOf(error: GrpcError): Status {
+function failureOf(error: GrpcError): StatusMessage {
   const { status, message } = error
-  if (error instanceof TooLarge) {
+  if (error instanceof AppendTooLarge) {
     const detail = MaximumAppendSizeExceeded.encode(error)
     return statusOf(status, message, 'MaximumAppendSizeExceeded', detail)
   }

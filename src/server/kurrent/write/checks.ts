@@ -3,16 +3,16 @@ import { invalid } from '../errors.js'
 import { END } from '../messages/shared.js'
 import type { WriteOptions } from '../messages/streams.js'
 import { isMetastream, streamName } from '../names.js'
-import type { StreamState } from '../stream-state.js'
+import type { KurrentStreamState } from '../stream-state.js'
 
 /** The numbers that represent states, where a message has only a revision. */
 export const STATE_CODES = { none: -1, any: -2, exists: -4, deleted: -5, tombstoned: -6 } as const
 
-export type Expected = number | keyof typeof STATE_CODES
+export type ExpectedState = number | keyof typeof STATE_CODES
 
 export interface Check {
   readonly stream: string
-  readonly expected: Expected
+  readonly expected: ExpectedState
   /** What the write does to the stream. */
   readonly purpose: 'append' | 'delete' | 'tombstone' | 'check'
 }
@@ -20,7 +20,7 @@ export interface Check {
 /** A check together with the state in which its stream was found. */
 export interface ObservedCheck extends Check {
   readonly index: number
-  readonly state: StreamState
+  readonly state: KurrentStreamState
   /** The last revision, or -1. */
   readonly actual: number
   readonly isSoftDeleted: boolean
@@ -38,17 +38,17 @@ export function checkOf(
   return { stream: streamName(stream), expected, purpose }
 }
 
-export const codeOf = (expected: Expected): number =>
+export const codeOf = (expected: ExpectedState): number =>
   typeof expected === 'number' ? expected : STATE_CODES[expected]
 
-export function expectedOf(code: number): Expected {
+export function expectedOf(code: number): ExpectedState {
   if (code >= 0) return Math.min(code, END)
   const found = Object.entries(STATE_CODES).find(([, one]) => one === code)
   if (found === undefined) throw invalid(`${code} is neither a revision nor the state of a stream.`)
-  return found[0] as Expected
+  return found[0] as ExpectedState
 }
 
-export function observe(check: Check, index: number, state: StreamState): ObservedCheck {
+export function observe(check: Check, index: number, state: KurrentStreamState): ObservedCheck {
   const isMeta = isMetastream(check.stream)
   return {
     ...check,

@@ -1,6 +1,6 @@
 // The events of an append that arrives in several messages.
 import type { NewEvent } from '../../../types/index.js'
-import { TooLarge } from '../errors.js'
+import { AppendTooLarge } from '../errors.js'
 import { MAX_EVENTS } from '../messages/shared.js'
 
 /** The store's limit for one append. */
@@ -22,7 +22,7 @@ export class EventCollector {
     this.#bytes += bytes
     if (this.#bytes > MAX_APPEND_BYTES || this.events.length + events.length > MAX_EVENTS) {
       const message = `An append has more than ${MAX_EVENTS} events or ${MAX_APPEND_BYTES} bytes: send it in several.`
-      throw new TooLarge(message, this.#bytes, MAX_APPEND_BYTES)
+      throw new AppendTooLarge(message, this.#bytes, MAX_APPEND_BYTES)
     }
     for (const event of events) this.events.push(event)
   }

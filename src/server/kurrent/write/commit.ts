@@ -10,13 +10,13 @@ import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js
 import { indexOfUnsetId } from '../../core/repetition.js'
 import { noteAppend } from '../../core/unvalidated.js'
 import { GrpcError } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { accessDenied, invalid } from '../errors.js'
 import { isTombstone } from '../events.js'
 import { END } from '../messages/shared.js'
 import { hasIgnoredLimits, MAX_METADATA_BYTES, objectIn, withTruncation } from '../metadata.js'
 import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf, quoted } from '../names.js'
-import { StreamState } from '../stream-state.js'
+import { KurrentStreamState } from '../stream-state.js'
 import { type Check, isMet, type ObservedCheck, observe } from './checks.js'
 
 /** How often a write is attempted while other servers keep changing its streams. */
@@ -38,13 +38,13 @@ export interface CommitResult {
   readonly revisions: ReadonlyMap<string, number>
 }
 
-export type Outcome =
+export type CommitOutcome =
   | CommitResult
   | { readonly violations: readonly [ObservedCheck, ...ObservedCheck[]] }
 
 type Expectations = (readonly [entity: string, ExpectedVersion])[]
 
-export async function commit(call: Call, write: Write): Promise<Outcome> {
+export async function commit(call: KurrentCall, write: Write): Promise<CommitOutcome> {
   const { events, checks } = write
   refuseForbidden(call, write)
   // The fast path, for streams without metadata. Appends to other streams try it too, so that they reach the lock in order.
@@ -77,7 +77,7 @@ const isPlain = ({ stream, expected, purpose }: Check): boolean =>
   expected !== 'deleted' &&
   expected !== 'tombstoned'
 
-function refuseForbidden(call: Call, { events, checks }: Write): void {
+function refuseForbidden(call: KurrentCall, { events, checks }: Write): void {
   for (const { stream, purpose } of checks) {
     if (!call.owns(stream))
       throw accessDenied(`The token is limited, and may not write to ${quoted(stream)}.`)
@@ -106,16 +106,16 @@ function refuseForbidden(call: Call, { events, checks }: Write): void {
 }
 
 /** Reads the streams' states, checks the expectations, and appends. Returns undefined if a stream changed in between. */
-async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefined> {
+async function readAndAppend(call: KurrentCall, write: Write): Promise<CommitOutcome | undefined> {
   const { store, whole, exchange } = call
   const { events, checks } = write
   await exchange.session?.beforeRead()
   exchange.session?.refuseIfStale(true)
-  const states = new Map<string, StreamState>()
+  const states = new Map<string, KurrentStreamState>()
   const observed: ObservedCheck[] = []
   for (const [index, check] of checks.entries()) {
     const stream = baseOf(check.stream)
-    const state = states.get(stream) ?? (await StreamState.of(whole, stream))
+    const state = states.get(stream) ?? (await KurrentStreamState.of(whole, stream))
     states.set(stream, state)
     observed.push(observe(check, index, state))
   }
@@ -147,7 +147,7 @@ async function readAndAppend(call: Call, write: Write): Promise<Outcome | undefi
   throw invalid('An event has the id of an earlier one in its stream: give each event its own.')
 }
 
-const refusalOf = ([first, ...rest]: readonly ObservedCheck[]): Outcome | undefined =>
+const refusalOf = ([first, ...rest]: readonly ObservedCheck[]): CommitOutcome | undefined =>
   first && { violations: [first, ...rest] }
 
 /** Returns the expected versions that make the append fail if anything that the checks depended on has changed. */
@@ -184,7 +184,7 @@ function revivals(events: readonly NewEvent[], appended: readonly ObservedCheck[
 }
 
 async function tryAppend(
-  { store, exchange }: Call,
+  { store, exchange }: KurrentCall,
   { events, deadline }: Write,
   expectations: Expectations,
   extra: readonly NewEvent[] = [],
@@ -226,7 +226,7 @@ function committed(
 
 /** Whether events with these ids are stored just where the caller expects to append. */
 async function isRetry(
-  { store }: Call,
+  { store }: KurrentCall,
   events: readonly NewEvent[],
   duplicate: Receipt,
   appended: readonly ObservedCheck[],

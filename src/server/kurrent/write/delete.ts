@@ -4,7 +4,7 @@ import { randomUUID } from '../../../base/platform.js'
 import { JSON_TYPE } from '../../../log/codec/payload.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
 import { escaped, GrpcError } from '../../grpc/status.js'
-import type { Call } from '../call.js'
+import type { KurrentCall } from '../call.js'
 import { streamDeleted } from '../errors.js'
 import { INT64_MAX, positionOf } from '../messages/shared.js'
 import { DeleteRequest, DeleteResponse } from '../messages/streams.js'
@@ -21,12 +21,16 @@ const MARKS = {
   tombstone: { fact: TOMBSTONE_TYPE, payload: NO_BYTES },
 }
 
-export const softDelete = (call: Call, request: Buffer): Promise<void> =>
+export const softDelete = (call: KurrentCall, request: Buffer): Promise<void> =>
   mark(call, request, 'delete')
-export const tombstone = (call: Call, request: Buffer): Promise<void> =>
+export const tombstone = (call: KurrentCall, request: Buffer): Promise<void> =>
   mark(call, request, 'tombstone')
 
-async function mark(call: Call, request: Buffer, purpose: keyof typeof MARKS): Promise<void> {
+async function mark(
+  call: KurrentCall,
+  request: Buffer,
+  purpose: keyof typeof MARKS,
+): Promise<void> {
   const check = checkOf(DeleteRequest.decode(request).options ?? {}, purpose)
   const event = { ...MARKS[purpose], entity: metastreamOf(check.stream), id: randomUUID() }
   const outcome = await commit(call, { events: [event], checks: [check] })

@@ -4,9 +4,9 @@ import { randomUUID } from '../../../base/platform.js'
 import type { NewEvent } from '../../../types/index.js'
 import type { Requests } from '../../grpc/methods.js'
 import { NO_BYTES } from '../../grpc/protobuf.js'
-import { GrpcError, MESSAGE_BYTES, STATUS, type Status as StatusName } from '../../grpc/status.js'
-import type { Call } from '../call.js'
-import { invalid, kurrentErrorOf, streamDeleted, TooLarge } from '../errors.js'
+import { GrpcError, MESSAGE_BYTES, STATUS, type StatusName } from '../../grpc/status.js'
+import type { KurrentCall } from '../call.js'
+import { AppendTooLarge, invalid, kurrentErrorOf, streamDeleted } from '../errors.js'
 import { contentTypeOf } from '../events.js'
 import {
   type NewRecord,
@@ -19,7 +19,7 @@ import {
   TransactionSize,
   Violations,
 } from '../messages/records.js'
-import { commitOf, Status } from '../messages/shared.js'
+import { commitOf, StatusMessage } from '../messages/shared.js'
 import { quoted, streamName } from '../names.js'
 import {
   type Check,
@@ -38,7 +38,7 @@ const FORMATS = ['Json', 'Protobuf', 'Avro', 'Bytes']
 const VIOLATIONS_BYTES = 4096
 const VIOLATION_OVERHEAD = 16
 
-export async function appendSession(call: Call, requests: Requests): Promise<void> {
+export async function appendSession(call: KurrentCall, requests: Requests): Promise<void> {
   const checks = new Map<string, Check>()
   const collector = new EventCollector()
   const { events } = collector
@@ -60,7 +60,7 @@ export async function appendSession(call: Call, requests: Requests): Promise<voi
   }
 }
 
-export async function appendRecords(call: Call, request: Buffer): Promise<void> {
+export async function appendRecords(call: KurrentCall, request: Buffer): Promise<void> {
   const { records, checks: given = [] } = RecordsRequest.decode(request)
   const events = atLeastOne(records).map((record) => newEventOf(record.stream ?? '', record))
   const written = new Set(events.map(({ entity }) => entity))
@@ -114,7 +114,7 @@ function newEventOf(
   }
 }
 
-function answer(call: Call, { position, revisions }: CommitResult): Promise<void> {
+function answer(call: KurrentCall, { position, revisions }: CommitResult): Promise<void> {
   const streams = [...revisions].map(([stream, revision]) => ({ stream, revision }))
   return call.answer(RecordsResponse, { streams, position: commitOf(position) })
 }
@@ -123,7 +123,7 @@ function detailed(status: StatusName, text: string, name: string, value: Buffer)
   // The Python client demands the same message in both places, so it must be too short to be cut later.
   const message = text.slice(0, MESSAGE_BYTES / 4).toWellFormed()
   const typeUrl = `type.googleapis.com/kurrentdb.protocol.v2.streams.errors.${name}ErrorDetails`
-  const bytes = Status.encode({ code: STATUS[status], message, detail: { typeUrl, value } })
+  const bytes = StatusMessage.encode({ code: STATUS[status], message, detail: { typeUrl, value } })
   return new GrpcError(status, message, { 'grpc-status-details-bin': bytes.toString('base64') })
 }
 
@@ -161,7 +161,7 @@ function violated(all: readonly ObservedCheck[]): GrpcError {
 }
 
 function withSizes(error: GrpcError, events: readonly NewEvent[]): GrpcError {
-  if (!(error instanceof TooLarge)) return error
+  if (!(error instanceof AppendTooLarge)) return error
   const { message, size, limit, index = -1 } = error
   const event = events[index]
   if (event === undefined)

@@ -3,8 +3,14 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { coded } from '../base/errors.js'
 import { setImmediate } from '../base/platform.js'
 import { isThenable } from '../base/thenable.js'
-import { type Gate, guarded, isPlainPromise, isPostgresClient, type Method } from './proxies.js'
-import type { Driver } from './steps.js'
+import {
+  type DriverMethod,
+  type Gate,
+  intercepted,
+  isPlainPromise,
+  isPostgresClient,
+} from './proxies.js'
+import type { SqlDriver } from './steps.js'
 import { misuse, TransactionControl } from './transaction-control.js'
 
 const LATE =
@@ -32,15 +38,15 @@ const isUnsent = (result: unknown): boolean =>
 const hasThenable = (result: unknown): boolean =>
   isThenable(result) || (Array.isArray(result) && result.some(hasThenable))
 
-/** What a guard knows of its transaction. */
-export interface Guarded {
+/** What an interceptor knows of its transaction. */
+export interface TransactionInfo {
   readonly isReset: boolean
   /** Asks the database whether the transaction has outlasted a failed statement. */
   readonly isIntact: () => Promise<boolean>
 }
 
 /** The time for which the program's functions may use the connection. */
-interface Scope extends Guarded {
+interface Scope extends TransactionInfo {
   readonly control: TransactionControl
   /** Whether its calls are recognised by their async context. */
   readonly hasContext: boolean
@@ -51,21 +57,21 @@ interface Scope extends Guarded {
   last?: Promise<unknown>
 }
 
-/** A connection keeps its guard, because programs keep prepared statements, and use `sql` as the key of caches. */
-const guards = new WeakMap<object, unknown>()
+/** A connection keeps its interceptor, because programs keep prepared statements, and use `sql` as the key of caches. */
+const interceptors = new WeakMap<object, unknown>()
 
 /** Whether a call runs a statement of Kysely, which has a queue of its own. */
-const isQueued = (method: Method, args: unknown[]): boolean =>
+const isQueued = (method: DriverMethod, args: unknown[]): boolean =>
   method.constructor.name === 'AsyncFunction' &&
   (method.name === 'execute'
     ? typeof args[0] !== 'function'
     : /^execute(?:Query|Take)/.test(method.name))
 
-export class Guard<Sql> implements Gate {
+export class Interceptor<Sql> implements Gate {
   readonly unsent = new Set<object>()
   readonly #connection: Sql
   readonly #sql: Sql
-  #driver!: Driver<Sql>
+  #driver!: SqlDriver<Sql>
   #warn!: (problem: string) => void
   readonly #pending = new Set<Promise<unknown>>()
   readonly #context = new AsyncLocalStorage<Scope>()
@@ -81,32 +87,36 @@ export class Guard<Sql> implements Gate {
 
   private constructor(connection: Sql) {
     this.#connection = connection
-    this.#sql = guarded(this, connection)
+    this.#sql = intercepted(this, connection)
   }
 
   static open<Sql>(
     connection: Sql,
-    transaction: Guarded,
-    driver: Driver<Sql>,
+    transaction: TransactionInfo,
+    driver: SqlDriver<Sql>,
     warn: (problem: string) => void,
-  ): Guard<Sql> {
-    // The callbacks and streams of pg lose their async context, so only a new guard can shut out its leftovers.
+  ): Interceptor<Sql> {
+    // The callbacks and streams of pg lose their async context, so only a new interceptor can shut out its leftovers.
     const isPostgres = isPostgresClient(connection)
-    let guard = guards.get(Object(connection)) as Guard<Sql> | undefined
-    if (guard === undefined || guard.#scope || (guard.#hasLeftovers && isPostgres)) {
-      guard = new Guard(connection)
-      guards.set(Object(connection), guard)
+    let interceptor = interceptors.get(Object(connection)) as Interceptor<Sql> | undefined
+    if (
+      interceptor === undefined ||
+      interceptor.#scope ||
+      (interceptor.#hasLeftovers && isPostgres)
+    ) {
+      interceptor = new Interceptor(connection)
+      interceptors.set(Object(connection), interceptor)
     }
-    guard.#driver = driver
-    guard.#warn = warn
-    guard.#scope = {
+    interceptor.#driver = driver
+    interceptor.#warn = warn
+    interceptor.#scope = {
       ...transaction,
       control: new TransactionControl(transaction.isReset),
-      hasContext: guard.#hasWaited || isPostgres,
+      hasContext: interceptor.#hasWaited || isPostgres,
       waits: 0,
     }
-    guard.unsent.clear()
-    return guard
+    interceptor.unsent.clear()
+    return interceptor
   }
 
   /** Calls a function of the program. Returns a promise only if there is something to wait for. */
@@ -145,7 +155,7 @@ export class Guard<Sql> implements Gate {
     }
   }
 
-  send(method: Method, self: unknown, args: unknown[]): unknown {
+  send(method: DriverMethod, self: unknown, args: unknown[]): unknown {
     const wasWatching = this.#stopWatching()
     try {
       const scope = this.#scope as Scope

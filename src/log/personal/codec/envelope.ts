@@ -1,13 +1,18 @@
-// An envelope is an encrypted payload. This file parses envelopes, and defines the data keys that seal (encrypt) and
-// open (decrypt) them. docs/format.md specifies the bytes.
-import { isRecord } from '../../base/describe.js'
-import { invalidArgument, keyError, limitExceeded, type TetralogError } from '../../base/errors.js'
-import { parseJson } from '../../base/platform.js'
-import { KEY_BYTES } from '../../base/secrets.js'
-import { wellFormed } from '../../base/validate/text.js'
-import { decrypt, encrypt } from '../../native/binding.js'
+// An envelope is an encrypted payload. This file parses envelopes, and defines the data keys that encrypt and
+// decrypt them. docs/format.md specifies the bytes.
+import { isRecord } from '../../../base/describe.js'
+import {
+  invalidArgument,
+  keyError,
+  limitExceeded,
+  type TetralogError,
+} from '../../../base/errors.js'
+import { parseJson } from '../../../base/platform.js'
+import { KEY_BYTES } from '../../../base/secrets.js'
+import { wellFormed } from '../../../base/validate/text.js'
+import { decrypt, encrypt } from '../../../native/binding.js'
+import { Packer } from '../../codec/packer.js'
 import { NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
-import { Packer } from './packer.js'
 
 export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
 /** The content type of a JSON object that has clear members, and the envelope in base64 as a further member. */
@@ -139,7 +144,7 @@ export interface EventNames {
 }
 
 /** A range of a buffer. */
-export interface Span {
+export interface BufferSlice {
   readonly bytes: Buffer
   readonly from: number
   readonly to: number
@@ -213,7 +218,7 @@ export class DataKey {
   }
 
   /** Encrypts an envelope in place. It must already have its header, its plaintext, and room for the nonce and the tag. */
-  seal(bytes: Uint8Array, from: number, to: number, event: EventNames): void {
+  encrypt(bytes: Uint8Array, from: number, to: number, event: EventNames): void {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
     putNonce(bytes, nonceAt)
@@ -221,7 +226,7 @@ export class DataKey {
   }
 
   /** Opens an envelope of this subject. Returns undefined if it is not authentic. The plaintext is valid until the next call. */
-  open(bytes: Uint8Array, from: number, to: number, event: EventNames): Span | undefined {
+  decrypt(bytes: Uint8Array, from: number, to: number, event: EventNames): BufferSlice | undefined {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
     const length = to - nonceAt - NONCE_BYTES - TAG_BYTES

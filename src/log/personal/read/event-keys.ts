@@ -1,10 +1,10 @@
 // Attaches data keys to encrypted events before a program sees them, because `payload` cannot wait for the vault.
 
-import { ERASURE_TAG } from '../../base/index-tags.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { ERASURE_TAG } from '../../../base/index-tags.js'
+import type { RecordedEvent } from '../../../types/index.js'
+import { hasTag, setKeyOfEvent } from '../../read/event.js'
 import type { DataKey, DataKeys } from '../codec/envelope.js'
-import { WITHHELD } from './encrypted.js'
-import { hasTag, setKeyOfEvent } from './event.js'
+import { WITHHELD } from './payloads.js'
 
 /** From this many events at once, asking the vault costs less than checking the tags of the rest of the read. */
 const LONG_READ = 256

@@ -47,7 +47,7 @@ export interface LiveKeys {
   readonly keys: Iterable<DataKey> | undefined
 }
 
-const current = new AsyncLocalStorage<Attempt>()
+const current = new AsyncLocalStorage<HandlerAttempt>()
 let running = 0
 let isDisabling = false
 
@@ -62,7 +62,7 @@ function disableIfIdle(): void {
 }
 
 /** One attempt in a store with encryption. Its creator must call `end()`. */
-export class Attempt {
+export class HandlerAttempt {
   readonly keys: DataKeys
   /** That of the keys before the attempt. */
   readonly erasedUpTo: number

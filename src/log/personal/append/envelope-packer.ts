@@ -2,10 +2,16 @@
 // and is encrypted in place when the key arrives. This way the event is still copied during the call, and keeps its
 // place in the order of appends.
 
-import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { isUint8 } from '../../base/validate/bytes.js'
-import { wellFormed } from '../../base/validate/text.js'
-import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { invalidArgument, limitExceeded } from '../../../base/errors.js'
+import { isUint8 } from '../../../base/validate/bytes.js'
+import { wellFormed } from '../../../base/validate/text.js'
+import { PAYLOAD_KIND } from '../../../native/layouts.js'
+import { makeUnsatisfiable } from '../../append/packed.js'
+import { fieldsOf, type NamedEvent, type PayloadField } from '../../append/payload-fields.js'
+import { memberPath } from '../../codec/json.js'
+import type { Packer } from '../../codec/packer.js'
+import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../../codec/payload.js'
+import type { CheckedFilter } from '../../read/filter.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
 import {
   checkSubject,
@@ -17,13 +23,9 @@ import {
   JSON_ENVELOPE_TYPE,
   writeHeader,
 } from '../codec/envelope.js'
-import { memberPath } from '../codec/json.js'
-import type { Packer } from '../codec/packer.js'
-import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../codec/payload.js'
 import { type DeclaredFact, withFormerNames } from '../read/declarations.js'
-import type { CheckedFilter } from '../read/filter.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
-import type { PersonalData } from '../read/personal.js'
+import type { PersonalData } from '../read/personal-data.js'
 import { EncryptedConditions, type OwningAppend } from './encrypted-conditions.js'
 import {
   declaredSubject,
@@ -35,8 +37,6 @@ import {
   refuseFormerClearNames,
   refuseMistypedNames,
 } from './encrypted-event.js'
-import { makeUnsatisfiable } from './packed.js'
-import { fieldsOf, type NamedEvent, type PayloadField } from './payload-fields.js'
 
 const CONTENT_TYPE_MAX_BYTES = 256
 const ENCRYPT_SUBJECT = ['encrypt', 'subject']
@@ -67,7 +67,7 @@ export interface PayloadWriter extends NamedEvent {
 }
 
 /** An envelope in the buffer, between `from` and `to`, that still holds plaintext. */
-interface UnsealedEnvelope extends EventNames {
+interface PendingEnvelope extends EventNames {
   readonly subject: string
   readonly from: number
   readonly to: number
@@ -91,7 +91,7 @@ export class EnvelopePacker {
   readonly #packer: Packer
   readonly #encryption: Encryption
   readonly #declarations: KnownDeclarations
-  #unsealed: UnsealedEnvelope[] = []
+  #pending: PendingEnvelope[] = []
   #owner: OwningAppend = {}
   #appendAt: number | undefined
   // The remaining fields describe the event that is being packed.
@@ -113,11 +113,11 @@ export class EnvelopePacker {
   }
 
   /**
-   * Whether the buffer contains plaintext, searches or conditions on unchecked fields. If so, it must not be handed over until `sealAll()` has
+   * Whether the buffer contains plaintext, searches or conditions on unchecked fields. If so, it must not be handed over until `encryptAll()` has
    * resolved.
    */
-  get hasUnsealed(): boolean {
-    return this.#unsealed.length > 0 || this.conditions.hasSearches || this.conditions.hasUnchecked
+  get hasPending(): boolean {
+    return this.#pending.length > 0 || this.conditions.hasSearches || this.conditions.hasUnchecked
   }
 
   /** The tags that the event gets for the blind index, if its fact is declared. */
@@ -147,7 +147,7 @@ export class EnvelopePacker {
 
   /** Forgets the envelopes at and after an offset, because their bytes are being discarded. */
   discardFrom(at: number): void {
-    while ((this.#unsealed.at(-1)?.from ?? -1) >= at) this.#unsealed.pop()
+    while ((this.#pending.at(-1)?.from ?? -1) >= at) this.#pending.pop()
     this.conditions.discardFrom(at)
   }
 
@@ -291,8 +291,8 @@ export class EnvelopePacker {
       appendAt,
       contested,
     }
-    if (contested === undefined && this.#key?.isUsable) this.#seal(envelope, this.#key)
-    else this.#unsealed.push(envelope)
+    if (contested === undefined && this.#key?.isUsable) this.#encrypt(envelope, this.#key)
+    else this.#pending.push(envelope)
     return packer.at - start
   }
 
@@ -313,10 +313,10 @@ export class EnvelopePacker {
     return from
   }
 
-  #seal(envelope: UnsealedEnvelope, key: DataKey): void {
+  #encrypt(envelope: PendingEnvelope, key: DataKey): void {
     const { from, to, textEnd } = envelope
     const { bytes } = this.#packer
-    key.seal(bytes, from, to, envelope)
+    key.encrypt(bytes, from, to, envelope)
     if (textEnd !== undefined) bytes.write(bytes.toString('base64', from, to), from, 'latin1')
   }
 
@@ -324,14 +324,14 @@ export class EnvelopePacker {
    * Fetches the missing keys, encrypts the waiting envelopes, and completes the searches in conditions. If a key is
    * unusable, the plaintext is wiped and its append is made to fail. Nothing may be packed until this resolves.
    */
-  async sealAll(): Promise<void> {
+  async encryptAll(): Promise<void> {
     if (this.conditions.hasUnchecked) await this.conditions.awaitChecks()
-    await Promise.all([this.#sealWaiting(), this.conditions.skipErased()])
+    await Promise.all([this.#encryptPending(), this.conditions.skipErased()])
   }
 
-  async #sealWaiting(): Promise<void> {
+  async #encryptPending(): Promise<void> {
     // Once a large append has been refused, its later parts must not wait for the vault again.
-    const wanted = this.#unsealed.filter(({ owner }) => owner.refusal === undefined)
+    const wanted = this.#pending.filter(({ owner }) => owner.refusal === undefined)
     const subjects = [...new Set(wanted.map(({ subject }) => subject))]
     let keys: ReadonlyMap<string, DataKey> | undefined
     let failure: unknown
@@ -344,20 +344,20 @@ export class EnvelopePacker {
     const unrecorded = await this.#recordContested(
       wanted.filter(({ subject, contested }) => contested && keys?.get(subject)?.isUsable),
     )
-    for (const envelope of this.#unsealed.splice(0)) {
+    for (const envelope of this.#pending.splice(0)) {
       const key = keys?.get(envelope.subject)
       if (unrecorded.has(envelope)) this.#refuse(envelope, unrecorded.get(envelope))
-      else if (key?.isUsable) this.#seal(envelope, key)
+      else if (key?.isUsable) this.#encrypt(envelope, key)
       else this.#refuse(envelope, key?.error() ?? failure)
     }
   }
 
   /** Returns the errors of the envelopes whose contested fields could not be recorded. */
   async #recordContested(
-    envelopes: readonly UnsealedEnvelope[],
-  ): Promise<Map<UnsealedEnvelope, unknown>> {
+    envelopes: readonly PendingEnvelope[],
+  ): Promise<Map<PendingEnvelope, unknown>> {
     const records = new Map<string, Promise<void> | undefined>()
-    const errors = new Map<UnsealedEnvelope, unknown>()
+    const errors = new Map<PendingEnvelope, unknown>()
     for (const envelope of envelopes)
       for (const field of envelope.contested ?? []) {
         const key = `${envelope.fact}\0${field}`
@@ -369,7 +369,7 @@ export class EnvelopePacker {
   }
 
   #refuse(
-    { from, to, textEnd = to, eventAt, owner, appendAt }: UnsealedEnvelope,
+    { from, to, textEnd = to, eventAt, owner, appendAt }: PendingEnvelope,
     error: unknown,
   ): void {
     const { bytes } = this.#packer

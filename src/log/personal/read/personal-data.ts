@@ -2,19 +2,19 @@
 // either turned into a search of the blind index, or refused. That includes a *mixed* field, which one version of a
 // declaration leaves clear and another encrypts.
 
-import { isRecord } from '../../base/describe.js'
-import { invalidArgument, keyError } from '../../base/errors.js'
-import { ENTRY_PREFIX } from '../../base/index-tags.js'
-import { warn } from '../../base/warnings.js'
-import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../types/index.js'
-import { isLongNumber } from '../codec/exact-numbers.js'
-import { memberPath } from '../codec/json.js'
+import { isRecord } from '../../../base/describe.js'
+import { invalidArgument, keyError } from '../../../base/errors.js'
+import { ENTRY_PREFIX } from '../../../base/index-tags.js'
+import { isFirstWarningOf, warn } from '../../../base/warnings.js'
+import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../../types/index.js'
+import { isLongNumber } from '../../codec/exact-numbers.js'
+import { memberPath } from '../../codec/json.js'
+import type { CheckedFilter } from '../../read/filter.js'
+import { admitsFact } from '../../read/patterns.js'
 import { DeclarationHistory } from './declaration-history.js'
 import { type Declarations, namesOf, searchableNames } from './declarations.js'
 import { type FieldForm, type FormOf, fieldForms } from './field-forms.js'
-import type { CheckedFilter } from './filter.js'
 import { type MixedField, mixedRefused, uncheckedRefused } from './mixed-fields.js'
-import { admitsFact } from './patterns.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
 
 /** Finds events by the values of their searchable fields. Its entries are tags. */
@@ -61,7 +61,6 @@ export class PersonalData {
   readonly #renames: Rename[] = []
   readonly #forms: ReadonlyMap<string, FormOf>
   readonly #isAllChecked: boolean
-  readonly #warnedOf = new Set<string>()
 
   constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
     const named = [...own].map(([fact, one]) => [fact, history.withKnownNames(fact, one)] as const)
@@ -206,8 +205,7 @@ export class PersonalData {
 
   /** Warns once for each fact and advice. */
   warnOfEncrypted(fact: string, what: string, advice: string): void {
-    if (this.#warnedOf.has(fact + advice)) return
-    this.#warnedOf.add(fact + advice)
+    if (!isFirstWarningOf(this, 'encrypted', fact + advice)) return
     warn(
       'TETRALOG_FIELD_ENCRYPTED',
       `${what} does not reach the '${fact}' events in which that field is encrypted. ${advice}`,

@@ -1,11 +1,18 @@
 // Decides how an event is encrypted: its subject, the fields that stay clear, and its entries in the blind index. These
 // come from the declaration of its fact if there is one, and otherwise from the event's `encrypt` option.
 
-import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { MAX_TAGS } from '../../base/limits.js'
-import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../base/validate/options.js'
-import { memberPath } from '../codec/json.js'
+import { describe, isRecord } from '../../../base/describe.js'
+import { invalidArgument, limitExceeded } from '../../../base/errors.js'
+import { MAX_TAGS } from '../../../base/limits.js'
+import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../../../base/validate/options.js'
+import {
+  type NamedEvent,
+  type PayloadField,
+  parsedValue,
+  refuseMistypedName,
+  searchableValuesOf,
+} from '../../append/payload-fields.js'
+import { memberPath } from '../../codec/json.js'
 import {
   checkFieldNames,
   type DeclaredFact,
@@ -13,15 +20,8 @@ import {
   namesOf,
   searchableNames,
 } from '../read/declarations.js'
-import type { BlindIndex } from '../read/personal.js'
+import type { BlindIndex } from '../read/personal-data.js'
 import { subjectAtPath } from '../read/subjects.js'
-import {
-  type NamedEvent,
-  type PayloadField,
-  parsedValue,
-  refuseMistypedName,
-  searchableValuesOf,
-} from './payload-fields.js'
 
 const KEYS = ['subject', 'except'] as const
 

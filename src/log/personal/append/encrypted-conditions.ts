@@ -2,17 +2,17 @@
 // encrypted field would always pass. A condition on a searchable field is therefore rewritten as a search of the blind
 // index, and conditions on other encrypted fields are rejected.
 
-import { isRecord } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
+import { isRecord } from '../../../base/describe.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { isFirstWarning, warn } from '../../../base/warnings.js'
+import { type PayloadField, parsedValue } from '../../append/payload-fields.js'
+import { memberPath } from '../../codec/json.js'
+import type { Packer } from '../../codec/packer.js'
+import type { CheckedFilter } from '../../read/filter.js'
+import { admits } from '../../read/patterns.js'
 import type { EventNames } from '../codec/envelope.js'
-import { memberPath } from '../codec/json.js'
-import type { Packer } from '../codec/packer.js'
-import type { CheckedFilter } from '../read/filter.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
-import { admits } from '../read/patterns.js'
-import type { PersonalData } from '../read/personal.js'
-import { type PayloadField, parsedValue } from './payload-fields.js'
+import type { PersonalData } from '../read/personal-data.js'
 
 /** The append that a condition or an envelope belongs to. */
 export interface OwningAppend {

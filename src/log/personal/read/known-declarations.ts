@@ -1,12 +1,12 @@
 // The declarations of personal data that an open store follows: its own, and for all other facts the stored ones. Those
 // can change at any time.
 
-import { closed, invalidArgument } from '../../base/errors.js'
-import { wait } from '../../base/platform.js'
+import { closed, invalidArgument } from '../../../base/errors.js'
+import { wait } from '../../../base/platform.js'
+import type { CheckedFilter } from '../../read/filter.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations } from './declarations.js'
-import type { CheckedFilter } from './filter.js'
-import { type BlindIndex, PersonalData } from './personal.js'
+import { type BlindIndex, PersonalData } from './personal-data.js'
 
 const POLL_MS = 20
 
@@ -16,8 +16,8 @@ export class KnownDeclarations {
   /** Undefined if no fact was ever declared. */
   personal: PersonalData | undefined
   /** Tells the writer that an append was checked against this history. It is 0 while that lacks the own declaration. */
-  stamp = 0
-  /** Whether this store has appended envelopes of a declared fact that it has not sealed itself. */
+  revisionCode = 0
+  /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
   /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
   onPlaintext: ((fact: string) => void) | undefined
@@ -73,7 +73,7 @@ export class KnownDeclarations {
    * Keeps the filters of a running reader right, now and under later declarations. `onRenamed` gets them with the other names
    * of renamed fields, and `onOutdated` an error if they can no longer see a field. Returns a function that ends this.
    */
-  guard(
+  watchFilters(
     given: readonly CheckedFilter[],
     onRenamed: (filters: readonly CheckedFilter[]) => void,
     onOutdated: (error: unknown) => void,
@@ -107,7 +107,7 @@ export class KnownDeclarations {
     const { own, history } = this
     const isEmpty = own.size === 0 && history.text === ''
     this.personal = isEmpty ? undefined : new PersonalData(own, history, this.#index)
-    this.stamp = history.includes(own) ? history.stamp : 0
+    this.revisionCode = history.includes(own) ? history.revisionCode : 0
     this.contested = new Map()
     for (const [fact, declared] of this.personal?.facts ?? []) {
       const known = [...clearNames(declared), ...history.encryptedFieldsOf(fact)]

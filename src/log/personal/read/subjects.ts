@@ -1,13 +1,13 @@
 // Finds out whom a stored event of a personal fact is about, and what it has in the clear.
 
-import { isRecord } from '../../base/describe.js'
-import { hasCode } from '../../base/errors.js'
-import { parseJson } from '../../base/platform.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { isRecord } from '../../../base/describe.js'
+import { hasCode } from '../../../base/errors.js'
+import { parseJson } from '../../../base/platform.js'
+import type { RecordedEvent } from '../../../types/index.js'
+import { isRawJson } from '../../codec/json.js'
 import { ENVELOPE_TYPE } from '../codec/envelope.js'
-import { isRawJson } from '../codec/json.js'
 import { type DeclaredFact, subjectPaths } from './declarations.js'
-import type { PersonalData } from './personal.js'
+import type { PersonalData } from './personal-data.js'
 import { isUndecryptable } from './undecryptable.js'
 
 /** Returns the value at a declared subject path. An integer is converted to a string. */

@@ -2,7 +2,7 @@
 // Processes with different versions run side by side during a deployment, so a new version does not retire the others.
 
 import { isDeepStrictEqual } from 'node:util'
-import { parseJson, stringifyJson } from '../../base/platform.js'
+import { parseJson, stringifyJson } from '../../../base/platform.js'
 import {
   clearNames,
   type Declarations,
@@ -27,7 +27,7 @@ interface FactHistory {
 export type FactField = readonly [fact: string, field: string]
 
 /** What a process has learnt about fields in `except`, by reading the stored events or by appending one. */
-export interface Findings {
+export interface FieldFindings {
   /** Stored events have them encrypted. */
   readonly encrypted?: readonly FactField[]
   /** No stored event has them encrypted. */
@@ -81,7 +81,7 @@ export class DeclarationHistory {
   }
 
   /** Identifies this history in the header of an append, in seven bits. It is 0 only for an empty history. */
-  get stamp(): number {
+  get revisionCode(): number {
     return this.#revision && 1 + (this.#revision % 127)
   }
 
@@ -190,7 +190,7 @@ export class DeclarationHistory {
     unchecked = [],
     clear = [],
     tracked = [],
-  }: Findings): DeclarationHistory {
+  }: FieldFindings): DeclarationHistory {
     return this.#with(
       [...this.#facts].map(([fact, before]) => {
         const fieldsIn = (list: readonly FactField[]) =>

@@ -1,10 +1,10 @@
 // A field is *mixed* if one version of a declaration leaves it clear, and another encrypts it. The engine sees only the clear
 // values, so a filter on such a field is right only for events that do not have it encrypted.
 
-import { invalidArgument } from '../../base/errors.js'
+import { invalidArgument } from '../../../base/errors.js'
+import type { CheckedFilter } from '../../read/filter.js'
 import type { DeclarationHistory } from './declaration-history.js'
 import { clearNames, type DeclaredFact, namesOf } from './declarations.js'
-import type { CheckedFilter } from './filter.js'
 
 /** The use of a mixed field in a filter. */
 export interface MixedField {

@@ -1,7 +1,7 @@
-// AES-256-GCM. A sealed text consists of a random nonce, the ciphertext and the authentication tag.
+// AES-256-GCM. An encrypted text consists of a random nonce, the ciphertext and the authentication tag.
 
-import { fillRandom, perProcess } from '../../base/platform.js'
-import { decrypt, encrypt } from '../../native/binding.js'
+import { fillRandom, perProcess } from '../../../base/platform.js'
+import { decrypt, encrypt } from '../../../native/binding.js'
 
 export const NONCE_BYTES = 12
 export const TAG_BYTES = 16
@@ -29,7 +29,7 @@ export function joined(parts: readonly Uint8Array[], room = 0): Buffer<ArrayBuff
   return bytes
 }
 
-export function sealed(key: Uint8Array, associated: string, plaintext: Uint8Array): Buffer {
+export function encryptBytes(key: Uint8Array, associated: string, plaintext: Uint8Array): Buffer {
   const bytes = joined([new Uint8Array(NONCE_BYTES), plaintext], TAG_BYTES)
   const work = joined([key, Buffer.from(associated)])
   putNonce(bytes, 0)
@@ -37,8 +37,12 @@ export function sealed(key: Uint8Array, associated: string, plaintext: Uint8Arra
   return bytes
 }
 
-/** Returns the plaintext of a sealed text; undefined if it is not authentic under this key. */
-export function opened(key: Uint8Array, associated: string, bytes: Uint8Array): Buffer | undefined {
+/** Returns the plaintext of an encrypted text; undefined if it is not authentic under this key. */
+export function decryptBytes(
+  key: Uint8Array,
+  associated: string,
+  bytes: Uint8Array,
+): Buffer | undefined {
   const length = Math.max(0, bytes.length - NONCE_BYTES - TAG_BYTES)
   const work = joined([key, Buffer.from(associated)], length)
   const end = work.length - length

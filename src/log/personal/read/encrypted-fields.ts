@@ -1,18 +1,18 @@
 // Reads events to find out which fields they have encrypted. A declaration cannot tell, because it lists only the others.
 
-import { isRecord } from '../../base/describe.js'
-import { hasCode } from '../../base/errors.js'
-import type { RecordedEvent } from '../../types/index.js'
+import { isRecord } from '../../../base/describe.js'
+import { hasCode } from '../../../base/errors.js'
+import type { RecordedEvent } from '../../../types/index.js'
+import { payloadBeforeUpcast } from '../../read/event.js'
+import { eventRequest } from '../../read/event-request.js'
+import type { CheckedFilter } from '../../read/filter.js'
+import { PlainReading } from '../../read/reading.js'
+import type { Session } from '../../read/session.js'
+import { querySpec } from '../../read/spec.js'
+import type { Window } from '../../read/window.js'
 import { ENVELOPE_TYPE } from '../codec/envelope.js'
-import { payloadBeforeUpcast } from './event.js'
-import { eventRequest } from './event-request.js'
-import type { CheckedFilter } from './filter.js'
 import { type MixedField, mixedRefused } from './mixed-fields.js'
-import { PlainReading } from './reading.js'
-import type { Session } from './session.js'
-import { querySpec } from './spec.js'
 import { isUndecryptable } from './undecryptable.js'
-import type { Window } from './window.js'
 
 export interface EncryptedEvent {
   readonly position: number

@@ -1,16 +1,16 @@
 // The writer's check for plaintext in facts that the store has declared as personal. Each process checks its own events
-// while it packs them, and stamps the append with the declaration that it knew. So only appends without the current stamp
+// while it packs them, and marks the append with the declaration that it knew. So only appends without the current revision code
 // are unpacked here: those of earlier releases, and those that a new declaration has overtaken.
 
-import { type ErrorData, fromData, toData } from '../../base/error-data.js'
-import { eventBounds, type NativeStore } from '../../native/binding.js'
-import { APPEND } from '../../native/layouts.js'
+import { type ErrorData, fromData, toData } from '../../../base/error-data.js'
+import { eventBounds, type NativeStore } from '../../../native/binding.js'
+import { APPEND } from '../../../native/layouts.js'
+import { endsOf, makeUnsatisfiable } from '../../append/packed.js'
+import { eventsOf, tagsOf, unpack } from '../../append/packed-events.js'
 import type { DeclarationHistory } from '../read/declaration-history.js'
-import { endsOf, makeUnsatisfiable } from './packed.js'
-import { eventsOf, tagsOf, unpack } from './packed-events.js'
 import { checkPersonal } from './raw-envelopes.js'
 
-/** Added to the stamp by a sender that has appended envelopes which it has not sealed itself. */
+/** Added to the revision code by a sender that has appended envelopes which it has not encrypted itself. */
 const HAS_COPIES = 0x80
 
 export interface Refusals {
@@ -20,7 +20,7 @@ export interface Refusals {
   readonly errors: Map<number, ErrorData>
 }
 
-/** An envelope may be sealed for another subject than the declared one, which only a reader with keys can tell. */
+/** An envelope may be encrypted for another subject than the declared one, which only a reader with keys can tell. */
 type Witness = Pick<NativeStore, 'noteUnverified'>
 
 /** Returns undefined if all appends may be stored. */
@@ -29,7 +29,7 @@ export function refusalsIn(
   history: DeclarationHistory,
   native: Witness,
 ): Refusals | undefined {
-  const { inForce, stamp } = history
+  const { inForce, revisionCode } = history
   if (inForce.size === 0) return undefined
   let refusals: Refusals | undefined
   const ends = endsOf(given)
@@ -37,7 +37,7 @@ export function refusalsIn(
     const start = ends[index - 1] ?? 0
     const sent = given[start + APPEND.declaration] as number
     if (sent & HAS_COPIES) native.noteUnverified()
-    if ((sent & ~HAS_COPIES) === stamp) continue
+    if ((sent & ~HAS_COPIES) === revisionCode) continue
     const append = Buffer.from(given.buffer, given.byteOffset + start, end - start)
     const bounds = eventBounds(append)
     try {

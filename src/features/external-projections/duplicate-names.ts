@@ -2,15 +2,19 @@
 // within a process, because their text changes with every bundler and refactoring.
 import type { StoreContext } from '../../log/context.js'
 import { nameTaken } from './errors.js'
-import type { Definition } from './options.js'
+import type { ProjectionDefinition } from './options.js'
 
-const running = new WeakMap<StoreContext, Map<Definition, string>>()
+const running = new WeakMap<StoreContext, Map<ProjectionDefinition, string>>()
 
-const textOf = ({ reset, apply }: Definition): string => `${reset}\n${apply}`
+const textOf = ({ reset, apply }: ProjectionDefinition): string => `${reset}\n${apply}`
 
 /** Registers a projection under the name of its lease. Throws if a different one has that name and revision. */
-export function register(context: StoreContext, definition: Definition, lease: string): void {
-  const all = running.get(context) ?? new Map<Definition, string>()
+export function register(
+  context: StoreContext,
+  definition: ProjectionDefinition,
+  lease: string,
+): void {
+  const all = running.get(context) ?? new Map<ProjectionDefinition, string>()
   for (const [other, name] of all)
     if (
       name === lease &&
@@ -21,6 +25,6 @@ export function register(context: StoreContext, definition: Definition, lease: s
   running.set(context, all.set(definition, lease))
 }
 
-export function unregister(context: StoreContext, definition: Definition): void {
+export function unregister(context: StoreContext, definition: ProjectionDefinition): void {
   running.get(context)?.delete(definition)
 }

@@ -1,9 +1,9 @@
 // Extends a filter on a renamed field of personal data to the field's other names.
 
-import { invalidArgument } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
-import type { CheckedFilter } from './filter.js'
-import { admitsFact } from './patterns.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { stringifyJson } from '../../../base/platform.js'
+import type { CheckedFilter } from '../../read/filter.js'
+import { admitsFact } from '../../read/patterns.js'
 
 export interface Rename {
   readonly fact: string

@@ -1,12 +1,12 @@
 // The option `encryption.personal`, which declares the facts that hold personal data.
 
-import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { readFields } from '../../base/validate/options.js'
+import { describe, isRecord } from '../../../base/describe.js'
+import { invalidArgument, limitExceeded } from '../../../base/errors.js'
+import { readFields } from '../../../base/validate/options.js'
+import { memberPath } from '../../codec/json.js'
+import { checkStrings } from '../../read/filter.js'
+import { checkMemberPath } from '../../read/member-path.js'
 import { ENVELOPE_MEMBER } from '../codec/envelope.js'
-import { memberPath } from '../codec/json.js'
-import { checkStrings } from './filter.js'
-import { checkMemberPath } from './member-path.js'
 
 export interface DeclaredFact {
   /** `['entity']`, or a path into the payload or the metadata. */

@@ -1,11 +1,12 @@
 // Checks the payloads that a store does not encrypt itself: envelopes that are appended as they are, for example by an
 // import, and personal data from a caller without keys. Erasing a subject would not affect plaintext.
 
-import { isRecord } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { MARKER_PREFIX } from '../../base/index-tags.js'
-import { parseJson } from '../../base/platform.js'
-import { isUint8 } from '../../base/validate/bytes.js'
+import { isRecord } from '../../../base/describe.js'
+import { invalidArgument } from '../../../base/errors.js'
+import { MARKER_PREFIX } from '../../../base/index-tags.js'
+import { parseJson } from '../../../base/platform.js'
+import { isUint8 } from '../../../base/validate/bytes.js'
+import { isRawJson } from '../../codec/json.js'
 import {
   ENVELOPE_MEMBER,
   ENVELOPE_TYPE,
@@ -13,7 +14,6 @@ import {
   splitJson,
   subjectOf,
 } from '../codec/envelope.js'
-import { isRawJson } from '../codec/json.js'
 import { clearNames, type DeclaredFact, namesOf } from '../read/declarations.js'
 
 const bufferOf = (bytes: Uint8Array): Buffer =>

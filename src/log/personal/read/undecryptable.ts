@@ -1,7 +1,7 @@
 // Anybody who may append can store an envelope that will never open. Readers that serve everybody skip such an event
 // when its error reaches them, so that intact events need no check in advance.
 
-import { warn } from '../../base/warnings.js'
+import { warn } from '../../../base/warnings.js'
 
 const positions = new WeakMap<object, number>()
 

@@ -1,21 +1,27 @@
 // Reads the payloads of encrypted events.
 
-import { isRecord } from '../../base/describe.js'
-import { payloadDecode } from '../../base/errors.js'
-import { PAYLOAD_KIND, ROW } from '../../native/layouts.js'
+import { isRecord } from '../../../base/describe.js'
+import { payloadDecode } from '../../../base/errors.js'
+import { PAYLOAD_KIND, ROW } from '../../../native/layouts.js'
+import { eachMember } from '../../codec/json-members.js'
 import {
+  decodeJson,
+  decodeText,
+  JSON_TYPE,
+  kindOf,
+  type PayloadOrigin,
+} from '../../codec/payload.js'
+import type { EventBatch } from '../../read/batch.js'
+import {
+  type BufferSlice,
   DataKey,
   ENVELOPE_MEMBER,
   type EventNames,
   encryptionMissing,
-  type Span,
   splitJson,
   subjectOf,
   subjectOfJson,
 } from '../codec/envelope.js'
-import { eachMember } from '../codec/json-members.js'
-import { decodeJson, decodeText, JSON_TYPE, kindOf, type PayloadOrigin } from '../codec/payload.js'
-import type { EventBatch } from './batch.js'
 import { noteUse } from './key-use.js'
 import { undecryptable } from './undecryptable.js'
 
@@ -23,7 +29,7 @@ import { undecryptable } from './undecryptable.js'
 export const WITHHELD: DataKey = new DataKey('')
 WITHHELD.erase()
 
-interface LocatedEnvelope extends Span {
+interface LocatedEnvelope extends BufferSlice {
   /** The clear members, if the payload is JSON. */
   readonly clear: object | undefined
   /** Whether a redaction removed the envelope, and left only the clear members. */
@@ -32,7 +38,7 @@ interface LocatedEnvelope extends Span {
 
 const NO_BYTES = Buffer.alloc(0)
 
-function payloadSpan({ view, buffer }: EventBatch, row: number): Span {
+function payloadSpan({ view, buffer }: EventBatch, row: number): BufferSlice {
   const from = view.getUint32(row + ROW.payloadOffset, true)
   return { bytes: buffer, from, to: from + view.getUint32(row + ROW.payloadLength, true) }
 }
@@ -72,7 +78,7 @@ export function decryptedPayload(
     throw encryptionMissing(`The encrypted payload at position ${event.position}`, subject)
   }
   if (key.isForeign && !key.isUsable) throw undecryptable(key.error(), event.position)
-  const plaintext = key.open(bytes, from, to, event)
+  const plaintext = key.decrypt(bytes, from, to, event)
   if (plaintext === undefined) {
     const causes = 'it was changed, moved to another entity or fact, or made with another vault'
     throw refused(event, `cannot be decrypted: ${causes}`)
@@ -88,7 +94,7 @@ export function decryptedPayload(
 /** Whether a key opens the envelope of an event. */
 export function opensAt(batch: EventBatch, row: number, event: EventNames, key: DataKey): boolean {
   const { bytes, from, to } = envelopeAt(batch, row)
-  return key.open(bytes, from, to, event) !== undefined
+  return key.decrypt(bytes, from, to, event) !== undefined
 }
 
 /**
@@ -103,7 +109,7 @@ export function decryptedContent(
   decryptedPayload(batch, row, event)
   const { bytes, from, to, clear } = envelopeAt(batch, row)
   const key = batch.keyOf(row)
-  const opened = key?.isUsable ? key.open(bytes, from, to, event) : undefined
+  const opened = key?.isUsable ? key.decrypt(bytes, from, to, event) : undefined
   const plaintext = opened?.bytes.subarray(opened.from, opened.to) ?? Buffer.of(0)
   const typeEnd = plaintext.indexOf(0)
   const contentType = plaintext.toString('utf8', 0, typeEnd)
@@ -126,7 +132,7 @@ export function decryptedContent(
 /** Caches the last content type, with its terminating zero, because neighbouring events often share it. */
 let lastType = { bytes: Uint8Array.of(0), kind: PAYLOAD_KIND.none as number }
 
-function typeOf({ bytes, from, to }: Span, event: PayloadOrigin): typeof lastType {
+function typeOf({ bytes, from, to }: BufferSlice, event: PayloadOrigin): typeof lastType {
   const known = lastType.bytes
   let same = 0
   while (same < known.length && from + same < to && bytes[from + same] === known[same]) same++
@@ -138,7 +144,7 @@ function typeOf({ bytes, from, to }: Span, event: PayloadOrigin): typeof lastTyp
   return lastType
 }
 
-function payloadOf(plaintext: Span, event: PayloadOrigin): unknown {
+function payloadOf(plaintext: BufferSlice, event: PayloadOrigin): unknown {
   const { bytes, from, to } = plaintext
   const { kind, bytes: type } = typeOf(plaintext, event)
   const start = from + type.length
