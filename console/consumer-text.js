@@ -3,7 +3,7 @@
 import { counted, moment } from './format.js'
 
 /** @import { Due } from '../src/types/consumers.js' */
-/** @import { Filter, JsonMatch, Pattern } from '../src/types/reads.js' */
+/** @import { Filter, JsonMatch, Pattern } from '../src/types/filters.js' */
 
 /** @type {[name: string, ms: number][]} */
 const UNITS = [

@@ -40,7 +40,6 @@ import {
 } from './features/transfer/options.js'
 import { closeStore, syncStore } from './log/close.js'
 import type { StoreContext } from './log/context.js'
-import { readStats } from './log/info.js'
 import { metaOf } from './log/meta.js'
 import { proveConsistency, proveEvent, signHead } from './log/proofs/proving.js'
 import { verifySince } from './log/proofs/since.js'
@@ -58,6 +57,7 @@ import {
   readVersionWith,
 } from './log/read/single-events.js'
 import { checkDate, queryWindow, readWindow } from './log/read/window.js'
+import { readStats } from './log/stats.js'
 import { subscribe } from './log/subscribe/subscription.js'
 import { uploadStore } from './log/upload.js'
 import { restore } from './open/bucket/restore.js'

@@ -6,7 +6,9 @@
 // Invariant: a retry first writes its attempt number into the record, and every effect is fenced by the record as its
 // own attempt read it. So once a retry is running, no earlier attempt can take effect on any node, however far it had
 // progressed.
+
 import { afterAppend, callExpired, invalidArgument, isOutdatedDecision } from '../base/errors.js'
+import { invariant } from '../base/invariant.js'
 import { Locks } from '../base/loop/locks.js'
 import { dateNow, now } from '../base/platform.js'
 import { SIZES } from '../base/sizes.js'
@@ -55,6 +57,7 @@ class Attempt implements Effect {
     result?: unknown,
     own: readonly FencingToken[] = [],
   ): Promise<void> {
+    invariant(!this.isCommitted, 'an attempt of a call is committed only once')
     const fencingTokens = [...this.fencingTokens, ...own]
     let at = 0
     for (; values.length - at > SIZES.commitValues; at += SIZES.commitValues)
@@ -73,6 +76,7 @@ class Attempt implements Effect {
 
   /** Records this attempt, which keeps all earlier ones from taking effect. */
   fence(): Promise<void> {
+    invariant(!this.isCommitted, "a call's recorded result is never overwritten by its own attempt")
     return this.#record({ plan: this.#plan }, [], this.fencingTokens)
   }
 

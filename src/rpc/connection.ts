@@ -10,6 +10,7 @@ import {
   isWriterUnavailable,
   overloaded,
 } from '../base/errors.js'
+import { invariant } from '../base/invariant.js'
 import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
 import { within } from '../base/loop/time.js'
 import { rpcReadBudget } from '../base/loop/turn-budget.js'
@@ -287,6 +288,12 @@ export class RpcConnection implements Receiver {
   }
 
   #admit(call: ServedCall): void {
+    invariant(this.isEstablished, 'no call runs before the handshake is complete')
+    const { short, longLived } = this.#callBytes
+    invariant(
+      this.#calls.size > 1 || short + longLived === call.bytes,
+      'a call that has ended no longer counts against its connection',
+    )
     if (this.#calls.size > MAX_CALLS || this.#callBytes.longLived > PAUSE_BYTES) {
       throw overloaded(
         `A connection may have ${MAX_CALLS} calls and subscriptions at a time, with ${PAUSE_BYTES >> 20} MiB of filters: close some, or open another connection.`,
@@ -317,6 +324,7 @@ export class RpcConnection implements Receiver {
   #succeed(call: ServedCall, result: unknown): void {
     let value = result
     try {
+      invariant(this.#calls.get(call.id) === call, 'a call is answered only once')
       if (call.declared === APPEND_CALL) value = this.#appended(call, result as Uint8Array)
       else if (call.declared === undefined && mayBeLarge(value)) this.#reserve(value.length)
       this.#send(KIND.result, call.id, value)

@@ -1,6 +1,6 @@
 // Options and results of appends.
 import type { ExpectedVersion, OneOrMore } from './events.js'
-import type { Match } from './reads.js'
+import type { Match } from './filters.js'
 
 /**
  * When an append resolves, and so what a power failure can lose. At every level, an append that has resolved survives a

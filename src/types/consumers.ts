@@ -9,10 +9,11 @@ import type {
   RecordedEvent,
   StoreEvents,
 } from './events.js'
+import type { Filter } from './filters.js'
 import type { Execute } from './folds.js'
 import type { UpToOptions, UpToTarget } from './following.js'
 import type { ClearFieldCheck } from './personal.js'
-import type { Filter, Reading } from './reads.js'
+import type { Reading } from './reads.js'
 
 /** The second argument of a consumer's handler. You can destructure it. */
 export interface Delivery<Events extends EventType = AnyEvents> {

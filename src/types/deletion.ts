@@ -1,6 +1,7 @@
 // Deletion, redaction and retention.
 import type { AnyEvents, EventType, NewEvent, OneOrMore, StoreEvents } from './events.js'
-import type { Match, Reading } from './reads.js'
+import type { Match } from './filters.js'
+import type { Reading } from './reads.js'
 
 /** The events to delete or redact: a literal entity name, or filters or a query that select them. */
 export type EntityOrMatch<Events extends EventType> = string | Match<StoreEvents<Events>>

@@ -11,7 +11,7 @@ import type {
 
 /**
  * The fields that a {@link TetralogError} has for each code, in addition to `code`, `written` and `retryable`.
- * `docs/reference/errors.md` explains what to do about each error.
+ * `docs/reference/errors.md` lists the cause of each error.
  */
 export interface ErrorDetails {
   /**

@@ -1,5 +1,4 @@
 // Events, as they are appended and as they are read.
-import type { Encrypt } from './keys.js'
 
 /** A single value, or an array of values. */
 export type OneOrMore<T> = T | readonly T[]
@@ -284,4 +283,15 @@ export interface EventJson {
   link: string
   /** The chain hash of the entity's previous event, in hexadecimal. */
   previousLink: string
+}
+
+/** How to encrypt the payload of a single event. */
+export interface Encrypt {
+  /**
+   * The id of the person whom the payload is about. It is stored unencrypted, so use an opaque id rather than a name or
+   * address. It has up to 255 bytes, and otherwise follows the rules for entity names.
+   */
+  readonly subject: string
+  /** The top-level fields of a JSON object to leave unencrypted. Filters can see them, and they survive an erasure. */
+  readonly except?: readonly string[] | undefined
 }

@@ -10,9 +10,10 @@ import type {
   RecordedEvent,
   StoreEvents,
 } from './events.js'
+import type { Filter, MatchingEvents } from './filters.js'
 import type { UpToOptions, UpToTarget } from './following.js'
 import type { ClearFieldCheck, ClearFieldsIn, DeliveredEvent } from './personal.js'
-import type { Filter, MatchingEvents, Query, Reducer } from './reads.js'
+import type { Query, Reducer } from './reads.js'
 
 /**
  * A reducer that builds a state from events, for {@link Store.load}, {@link Store.execute} and {@link Store.project}.

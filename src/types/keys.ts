@@ -1,7 +1,8 @@
 // Keys, protected stores, and the encryption of payloads.
+
 import type { Receipt } from './appends.js'
 import type { EventType, NewEvent, OneOrMore } from './events.js'
-import type { OpenProgress } from './store.js'
+import type { OpenProgress } from './progress.js'
 
 /**
  * A secret, or where to find it: the text itself, the name of an environment variable, the path of a file, or a
@@ -100,17 +101,6 @@ export interface EncryptionOptions<P = never> {
    * the declaration, and applies it to processes that do not declare a fact themselves, until {@link Store.stopEncrypting}.
    */
   readonly personal?: P | undefined
-}
-
-/** How to encrypt the payload of a single event. */
-export interface Encrypt {
-  /**
-   * The id of the person whom the payload is about. It is stored unencrypted, so use an opaque id rather than a name or
-   * address. It has up to 255 bytes, and otherwise follows the rules for entity names.
-   */
-  readonly subject: string
-  /** The top-level fields of a JSON object to leave unencrypted. Filters can see them, and they survive an erasure. */
-  readonly except?: readonly string[] | undefined
 }
 
 /** The result of {@link Store.erase}. */

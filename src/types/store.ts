@@ -4,6 +4,7 @@ import type { Durability } from './appends.js'
 import type { ClusterStats, Journal, NodeLink } from './cluster.js'
 import type { RecordedEvent } from './events.js'
 import type { EncryptionOptions, IntegrityOptions, IntegrityStats, Secret } from './keys.js'
+import type { OpenProgress } from './progress.js'
 import type { Schemas } from './schemas.js'
 import type { BucketOptions, BucketStats } from './uploads.js'
 
@@ -238,16 +239,6 @@ export interface ConnectOptions<P = never>
   readonly onConnectionChange?: ((connection: Connection) => void) | undefined
   /** Aborting it cancels the first connection, and the call rejects with `signal.reason`. */
   readonly signal?: AbortSignal | undefined
-}
-
-/** The progress of a pass over the log, as when opening, repairing or restoring a store, or rebuilding an index. */
-export interface OpenProgress {
-  /** The number of events read so far. */
-  readonly events: number
-  /** The number of bytes read so far. */
-  readonly bytes: number
-  /** The estimated fraction that is done, from 0 to 1. */
-  readonly share: number
 }
 
 /** A damaged range of bytes in a store's files. */

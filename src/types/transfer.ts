@@ -7,7 +7,7 @@ import type {
   NewEvent,
   RecordedEvent,
 } from './events.js'
-import type { Match } from './reads.js'
+import type { Match } from './filters.js'
 
 /** The progress of a long operation on a whole store or file. */
 export interface Progress {

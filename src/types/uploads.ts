@@ -1,6 +1,8 @@
 // Continuous backup to a bucket, and restoring from one.
+
 import type { BucketCredentials, BucketReason } from './bucket.js'
-import type { OpenProgress, StoreOptions } from './store.js'
+import type { IntegrityOptions } from './keys.js'
+import type { OpenProgress } from './progress.js'
 
 /** The location of one store's continuous backup. Each store needs a prefix of its own. */
 export interface BucketAddress {
@@ -75,7 +77,7 @@ export interface RestoreOptions {
   /**
    * The keys of a protected store, so that its MACs are checked too. Set `since` to detect a rollback of the bucket.
    */
-  readonly integrity?: StoreOptions['integrity']
+  readonly integrity?: IntegrityOptions | undefined
   /** Aborting it stops the restore, which rejects with `signal.reason`. A target directory is left empty. */
   readonly signal?: AbortSignal | undefined
   /** Called every 100 ms while the store is downloaded and verified. */

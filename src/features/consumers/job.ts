@@ -1,7 +1,7 @@
 // What a run needs to know about its consumer.
 
 import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { Delivery, RecordedEvent } from '../../types/index.js'
 import type { CheckedConsumerOptions } from './options.js'

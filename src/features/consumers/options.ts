@@ -14,7 +14,7 @@ import {
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { deliveryDurability } from '../../log/bucket-durability.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { ConsumerOptions, DeliveryDurability, Failure } from '../../types/index.js'

@@ -1,9 +1,10 @@
 // Makes each id in a deletion's filter identify one event, although ids are unique only within an entity. The calling
 // process resolves them, so that this works with a writer of any release.
+
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { eventRequest } from '../../log/read/event-request.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { PlainReading } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'

@@ -3,33 +3,22 @@
 
 import { isOutdatedDecision, keyError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
-import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { boolean, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
-import { readStats } from '../../log/info.js'
 import { reportProgress, withProgress } from '../../log/progress-call.js'
-import type { Session } from '../../log/read/session.js'
 import { removalMark } from '../../log/removal-mark.js'
+import { readStats } from '../../log/stats.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
-import { runWithProgress } from '../../native/progress.js'
 import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction, type Unpurged } from './calls.js'
+import { compactFiles, filesLeft } from './compact-files.js'
 import type { DeletionContext } from './context.js'
 import { owedPurge, withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
-
-interface PurgeOptions {
-  readonly dryRun?: boolean
-  readonly signal?: AbortSignal | undefined
-  readonly onProgress?: ((progress: Progress) => void) | undefined
-}
-
-/** For each engine, how many old files its last compaction could not remove. */
-const filesLeft = new WeakMap<object, number>()
 
 export async function compactStore(context: StoreContext, options: unknown): Promise<Compacted> {
   const fields = readFields(options ?? {}, 'options', ['dryRun', 'rekey', 'signal', 'onProgress'])
@@ -151,12 +140,6 @@ function warnOfUnreadable(states: readonly UnreadableState[]): void {
   )
 }
 
-/** Purges expired events from the files in which they take up a large share. */
-export function compactExpired(session: Session): Promise<Compacted> {
-  const { path } = session
-  return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', 0))
-}
-
 /** Purges from this node's files the deletions that a compaction on any node has made final. */
 export async function compactFinal(context: DeletionContext): Promise<void> {
   const { session, projections, recentStates } = context
@@ -166,28 +149,6 @@ export async function compactFinal(context: DeletionContext): Promise<void> {
     andPurgeBucket(context, 'final', () => compactFiles(session, 'final', deletionEpoch)),
   )
   recentStates.clear()
-}
-
-async function compactFiles(
-  session: Session,
-  what: NativeCompaction,
-  deletionEpoch: number,
-  { dryRun = false, signal, onProgress }: PurgeOptions = {},
-): Promise<Compacted> {
-  const report = ({ bytes, share }: Progress): void => {
-    // Release the replaced files now, or they would take up space until the compaction ends.
-    session.renewSource()
-    onProgress?.({ bytes, share })
-  }
-  const text = await runWithProgress(
-    { signal, onProgress: report },
-    (opening) => session.addon.compact(what, deletionEpoch, dryRun, opening),
-    async () => {},
-  )
-  session.renewSource()
-  const compacted = parseJson(text) as Compacted
-  if (!dryRun) filesLeft.set(session.addon, compacted.filesLeft ?? 0)
-  return compacted
 }
 
 export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> {

@@ -1,9 +1,10 @@
 // Reclaims the disk space of expired events in the background. Retention rules never wait for it.
+
 import { now } from '../../base/platform.js'
 import type { Session } from '../../log/read/session.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import { renewStates } from '../snapshots/renewal.js'
-import { compactExpired } from './compact.js'
+import { compactExpired } from './compact-files.js'
 
 /** The next compaction waits this many times as long as the last one took. */
 const COOLDOWN_FACTOR = 100

@@ -1,12 +1,13 @@
 // Adapts deletions and redactions to facts that are declared as personal. The calling process does this, because the
 // writer has no keys.
+
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isIndexTag } from '../../base/index-tags.js'
 import { ENVELOPE_MEMBER, JSON_ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
 import { type DeclaredFact, namesOf } from '../../log/personal/read/declarations.js'
 import { hasClearField } from '../../log/personal/read/subjects.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'

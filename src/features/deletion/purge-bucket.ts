@@ -1,6 +1,8 @@
 // Extends a compaction to the bucket, whose earlier restore points still contain the purged data.
+
 import { CodedError } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
+import type { PurgingCompaction } from '../../log/bucket-backup.js'
 import {
   BUCKET_FILE,
   hasColdSegments,
@@ -10,7 +12,6 @@ import {
   writeBucketRecord,
 } from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
-import type { PurgingCompaction } from '../../log/upload.js'
 import type { Unpurged } from './calls.js'
 
 export interface CompactionWithPurge<T> {

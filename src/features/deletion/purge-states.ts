@@ -3,7 +3,7 @@
 
 import { stateUnreadable } from '../../base/errors.js'
 import { readBucketRecord } from '../../log/bucket-record.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readVersion } from '../../log/read/single-events.js'
 import { ruleRecords } from '../../log/state/rule-records.js'

@@ -12,7 +12,7 @@ import {
   declaredSubjects,
   namedSubject,
 } from '../../log/personal/read/subjects.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'

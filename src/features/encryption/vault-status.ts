@@ -1,6 +1,7 @@
 // Reports how a store's vault is backed up, as far as this process can know.
+
 import type { StoreContext } from '../../log/context.js'
-import { readStats } from '../../log/info.js'
+import { readStats } from '../../log/stats.js'
 import type { BucketStats } from '../../types/index.js'
 
 export interface VaultStatus {

@@ -2,12 +2,13 @@
 //
 // Correctness depends on neither. The lease only keeps several processes from doing the same work, and the consumer's
 // record only informs operators, so losing either does no harm.
+
 import { aborted } from '../../base/loop/abort.js'
 import { longWait, Task } from '../../base/loop/task.js'
 import { within } from '../../base/loop/time.js'
 import { stringifyJson } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { SAVE_CONSUMER } from '../consumers/calls.js'
 import { Ownership, type Run } from '../consumers/ownership/ownership.js'
 import type { ConsumerRequest, OwnerReply } from '../consumers/ownership/protocol.js'

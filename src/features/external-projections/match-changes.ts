@@ -1,9 +1,10 @@
 // Lets `match` change without a rebuild, unless the tables would then lack events. The checkpoint has only a digest of
 // the match that it belongs to. The filters themselves are in the record of the lease.
+
 import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'

@@ -12,7 +12,7 @@ import {
 } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { deliveryDurability } from '../../log/bucket-durability.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { canonicalKey, keyOfFilters } from '../../log/state/saved-states.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { SqlProjectionOptions } from '../../types/index.js'

@@ -1,9 +1,8 @@
 // Declares the writer calls for snapshots of folds and for projections. The RPC names and stored records call a
 // projection a "model", and must stay that way for compatibility.
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
-import type { ProjectionReply, ProjectionRequest } from './running-projection.js'
 
 export interface EncodedState {
   readonly key: StateKey
@@ -93,3 +92,24 @@ export const REFUSE_LOST_STATE: CallDeclaration<
   { readonly key: StateKey; readonly hasState: boolean },
   StateKey | undefined
 > = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }
+
+/** What the writer asks of a projection. `tell` asks only for its position. The values of `to` are sent over RPC. */
+export type ProjectionRequest =
+  | { readonly to: 'tell' }
+  /** Advance to the current deletion epoch, before a compaction purges the events that are needed to check that. */
+  | { readonly to: 'renew' }
+  /** Apply all events up to a position. With `keep`, also save the state. */
+  | { readonly to: 'reach' | 'keep'; readonly position: number }
+  /** Like `reach`, before a node applies another node's rule. A projection that is still starting repeats its start. */
+  | { readonly to: 'pass'; readonly position: number }
+  /** Reports that the projection did not catch up in time for `pass`, so its state may lack events. */
+  | { readonly to: 'lack' }
+
+export interface ProjectionReply {
+  /** The state includes all matching events up to this position. */
+  readonly position: number
+  /** Whether the projection has finished starting, which includes loading its saved state. */
+  readonly hasBegun: boolean
+  /** Why the request was not fulfilled, or '' for a temporary obstacle. Undefined on success. */
+  readonly why?: string | undefined
+}

@@ -3,7 +3,7 @@
 
 import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { countMissed, countPurged } from '../../log/read/missed.js'
 import { admits, admitsFact } from '../../log/read/patterns.js'
 import type { Session } from '../../log/read/session.js'

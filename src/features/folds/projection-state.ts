@@ -19,6 +19,7 @@ import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { explained, unreadableRecord } from '../snapshots/unreadable.js'
+import type { ProjectionReply, ProjectionRequest } from './calls.js'
 import {
   BEGIN_PROJECTION,
   type ProjectionStart,
@@ -33,7 +34,6 @@ import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
-import type { ProjectionReply, ProjectionRequest } from './running-projection.js'
 import { newer, snapshotsOf, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 

@@ -2,7 +2,8 @@
 // the records instead. A record also shows what was lost if its state is gone.
 
 import type { Time } from '../../base/loop/time.js'
-import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'

@@ -2,7 +2,7 @@
 
 import { fromNative, historyLost, type TetralogError } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'

@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { isRecord } from '../../base/describe.js'
 import { warn } from '../../base/warnings.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { removalNote } from '../../log/removal-mark.js'

@@ -1,4 +1,5 @@
 // Validates the arguments of backups, exports and imports.
+
 import { existsSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import type { ReadableStream } from 'node:stream/web'
@@ -10,7 +11,8 @@ import { type Fields, oneOf, optionalSignal, readFields } from '../../base/valid
 import { progressListener } from '../../base/validate/progress.js'
 import { matchFilters } from '../../log/append/conditions.js'
 import { checkSubject } from '../../log/personal/codec/envelope.js'
-import { type CheckedFilter, EVERYTHING } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { EVERYTHING } from '../../log/read/filter.js'
 import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../../types/index.js'
 
 export interface CheckedBackup {

@@ -1,10 +1,12 @@
 // Validates and packs the conditions of an append (`options.unless`).
+
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { withinLimit } from '../../base/limits.js'
 import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
 import type { Packer } from '../codec/packer.js'
-import { type CheckedFilter, checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
+import type { CheckedFilter } from '../read/checked-filter.js'
+import { checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
 

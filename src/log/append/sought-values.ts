@@ -8,7 +8,7 @@ import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import type { KnownDeclarations } from '../personal/read/known-declarations.js'
-import type { CheckedFilter } from '../read/filter.js'
+import type { CheckedFilter } from '../read/checked-filter.js'
 import { admitsFact } from '../read/patterns.js'
 
 /** One field that a filter tests, in the clear or through the blind index. */

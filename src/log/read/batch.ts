@@ -20,7 +20,6 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import { type DataKey, isEnvelopeType } from '../personal/codec/envelope.js'
-import type { Gap } from './missed.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
@@ -585,4 +584,11 @@ export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T):
     ...listHeader(view),
     items: (from, to) => Array.from({ length: to - from }, (_, nth) => item(from + nth)),
   }
+}
+
+/** A run of missed events between two delivered ones. */
+export interface Gap {
+  /** Position of the last of them. */
+  readonly last: number
+  readonly events: number
 }

@@ -7,7 +7,7 @@ import { isLongNumber } from '../codec/exact-numbers.js'
 import { JsonText, JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { uuidBytes } from '../codec/uuid.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })

@@ -8,8 +8,9 @@ import { clockBound } from '../../base/validate/clock.js'
 import { warnOfStar } from '../../base/validate/no-pattern.js'
 import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import type { Bytes, ClockRange, Filter, Glob, Pattern } from '../../types/index.js'
+import type { Filter, Glob, Pattern } from '../../types/index.js'
 import { writeUuid } from '../codec/uuid.js'
+import type { CheckedFilter, CheckedRange } from './checked-filter.js'
 import { checkJsonMatch } from './json-match.js'
 import { refuseInvalidGlob } from './patterns.js'
 
@@ -26,21 +27,6 @@ export const FILTER_KEYS = [
 const CLOCK_KEYS = ['from', 'to', 'before'] as const
 const PATTERN_KEYS = ['exact', 'prefix', 'glob'] as const
 const TAG_KEYS = ['any', 'all'] as const
-
-/** A filter that was validated, copied and frozen. */
-export interface CheckedFilter extends Filter {
-  readonly entity?: readonly Pattern[]
-  readonly fact?: readonly (string | Glob)[]
-  readonly id?: readonly string[]
-  readonly scope?: readonly Pattern[]
-  readonly clock?: CheckedRange
-}
-
-interface CheckedRange extends ClockRange {
-  readonly from?: Bytes
-  readonly to?: Bytes
-  readonly before?: Bytes
-}
 
 /** One filter, which matches every event. */
 export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze({})])

@@ -1,10 +1,11 @@
 // Formats the package's objects for console.log() and util.inspect(). This costs nothing until it is used, and never
 // reads the store.
+
 import type { InspectOptions, inspect } from 'node:util'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 
 /** The minimum depth to print, so that most filters appear in full. */
 const FILTER_DEPTH = 6

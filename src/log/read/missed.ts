@@ -1,7 +1,8 @@
 // Counts the events that a follower never receives, because retention had hidden them by the time it reached them.
 
 import { fromNative } from '../../base/errors.js'
-import type { CheckedFilter } from './filter.js'
+import type { Gap } from './batch.js'
+import type { CheckedFilter } from './checked-filter.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
 import type { Window } from './window.js'
@@ -29,13 +30,6 @@ export function countPurged(
   // An empty list of scopes rules out every event whose scope is still known.
   const withoutScope = filters.map((filter) => ({ ...filter, scope: [] }))
   return countMissed(session, withoutScope, range)
-}
-
-/** A run of missed events between two delivered ones. */
-export interface Gap {
-  /** Position of the last of them. */
-  readonly last: number
-  readonly events: number
 }
 
 export class MissedEvents {

@@ -1,9 +1,10 @@
 // Matches names against patterns. The engine does the matching, so that patterns mean the same everywhere.
+
 import { messageOf } from '../../base/describe.js'
 import { fromNative, invalidArgument } from '../../base/errors.js'
 import { matchesName } from '../../native/binding.js'
 import type { Pattern } from '../../types/index.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 import { querySpec } from './spec.js'
 
 /** Whether a filter allows this entity, fact or scope. Throws if one of its patterns is invalid. */

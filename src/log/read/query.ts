@@ -1,4 +1,5 @@
 // The query builder. Queries are immutable, so each method returns a new one.
+
 import { inspect } from 'node:util'
 import { fromNative, invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
@@ -16,14 +17,9 @@ import type {
 } from '../../types/index.js'
 import { refuseMissed } from '../personal/read/encrypted-fields.js'
 import type { MixedField } from '../personal/read/mixed-fields.js'
+import type { CheckedFilter } from './checked-filter.js'
 import { eventRequest } from './event-request.js'
-import {
-  type CheckedFilter,
-  checkFactPatterns,
-  checkPatterns,
-  checkScopes,
-  checkTagList,
-} from './filter.js'
+import { checkFactPatterns, checkPatterns, checkScopes, checkTagList } from './filter.js'
 import { type InspectArguments, shown, shownFilters } from './inspection.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'

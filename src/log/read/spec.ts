@@ -5,7 +5,7 @@ import { PreciseDate } from '../../base/validate/time.js'
 import { COORDINATE, SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 import { linkStartOf, positionOf } from '../codec/checkpoint.js'
 import { Packer } from '../codec/packer.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 import { writeFilters } from './filter-packer.js'
 import type { Window } from './window.js'
 

@@ -1,8 +1,9 @@
 // Filters out the events that the store writes for itself. They match none of a program's types, so folds, projections
 // and consumers receive them only if a filter names them. Reads, subscriptions and exports show the whole log.
+
 import { isSystemEvent } from '../../base/system-events.js'
 import type { EventType, Pattern, RecordedEvent } from '../../types/index.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 import { admits } from './patterns.js'
 
 const DOLLAR = 0x24

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../base/describe.js'
 import type { Weak } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
-import type { CheckedFilter } from './filter.js'
+import type { CheckedFilter } from './checked-filter.js'
 import { LogQuery } from './query.js'
 import type { Session } from './session.js'
 

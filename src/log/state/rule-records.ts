@@ -6,7 +6,7 @@
 
 import { isStateLost } from '../../base/errors.js'
 import type { RetentionRule } from '../../types/index.js'
-import type { CheckedFilter } from '../read/filter.js'
+import type { CheckedFilter } from '../read/checked-filter.js'
 import { admits } from '../read/patterns.js'
 import type { Session } from '../read/session.js'
 import type { Effect } from '../writer.js'

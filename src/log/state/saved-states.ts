@@ -1,12 +1,13 @@
 // Names, encodes and stores the saved states of folds in the state log. A fold has one newest state for each entity or
 // list of filters, which each save replaces. Snapshots that the application saves itself are kept beside it, under
 // their versions.
+
 import { hash } from 'node:crypto'
 import { serialize } from 'node:v8'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import type { UnreadableState } from '../../types/index.js'
-import type { CheckedFilter } from '../read/filter.js'
+import type { CheckedFilter } from '../read/checked-filter.js'
 import { deserialised, joinSections, RUNTIME, runtimeOfFormat, sectionsOf } from './state-format.js'
 import type { KeepExisting, StateLog, ValueSetter } from './state-log.js'
 

@@ -1,6 +1,7 @@
 // Connects a store to its bucket. The uploading itself is in src/bucket/, and runs in a worker thread (service.ts) so
 // that it never blocks the program. This module is the writer's side: it keeps that thread running, maintains the
 // file BUCKET, and turns problems into warnings. Its neighbours use such threads for cold reads, restores and repairs.
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ErrorData, toData } from '../../base/error-data.js'
@@ -17,6 +18,7 @@ import { lossesOf, settingsAfter } from '../../bucket/recorded-settings.js'
 import { firstStatus, type UploadStatus } from '../../bucket/status.js'
 import type { Purge } from '../../bucket/tenure.js'
 import { isVault } from '../../features/encryption/vault.js'
+import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/bucket-backup.js'
 import {
   BUCKET_FILE,
   type BucketRecord,
@@ -28,7 +30,6 @@ import {
 } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import { removalMark } from '../../log/removal-mark.js'
-import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/upload.js'
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
 import { removeLeftoverStage } from '../staging.js'

@@ -1,5 +1,6 @@
 // Connects to the writer of a shared directory. While there is none, it tries to make this process the writer.
 // It also takes that role from a writer that would protect the store less: see `#replaces()`.
+
 import { existsSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -13,18 +14,17 @@ import { proxyJournal } from '../../cluster/journal-proxy.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
 import { CONFIRM } from '../../log/calls.js'
 import type { Info } from '../../log/info.js'
-import type { NodeSettings } from '../../log/node-settings.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
 import { type EstablishedChannel, localHandshake, type Peer } from '../../rpc/handshake.js'
 import { encode, KIND } from '../../rpc/messages.js'
 import type { OpenProgress } from '../../types/index.js'
-import type { DirectoryOptions } from '../bucket/cold.js'
 import { settingsIn } from '../bucket/options.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
 import { OLDEST_SHARING_VERSION, tooOldToShare } from './releases.js'
 import type { WriterMessage, WriterThreadData } from './writer-thread.js'
+import type { WritingOptions } from './writing-options.js'
 
 export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
@@ -32,13 +32,6 @@ const TRY_MS = 10
 const MAX_DENIALS = 100
 /** A process leaves the lock to the others for this long, if it was asked to give it up or lacks the store's bucket. */
 const HOLD_BACK_MS = 500
-
-/** The options with which this process opens the engine if it gets the lock. */
-export interface WritingOptions extends DirectoryOptions {
-  readonly node?: NodeSettings | undefined
-  /** Set for the program's own `open()`, as opposed to a command or a helper thread. */
-  readonly isProgram?: boolean
-}
 
 /** The thread with which this process competes for the lock, and which becomes the writer if it wins. */
 interface Candidate {

@@ -8,7 +8,8 @@ import { KeepAlive } from '../../base/loop/alive.js'
 import { now, wait } from '../../base/platform.js'
 import type { ProgressOptions } from '../../native/progress.js'
 import { RpcClient } from '../../rpc/client.js'
-import { LocalDialer, TIMEOUT_MS, type WritingOptions } from './dialer.js'
+import { LocalDialer, TIMEOUT_MS } from './dialer.js'
+import type { WritingOptions } from './writing-options.js'
 
 /** The minimum wait for a writer that does not share the directory. */
 const UNSHARED_MS = 2000

@@ -12,8 +12,8 @@ import { runWithProgress } from '../../native/progress.js'
 import type { OpenProgress } from '../../types/index.js'
 import { openFiles } from '../bucket/cold.js'
 import { end, endRequested, parent, quickCommitMs } from '../parent-thread.js'
-import type { WritingOptions } from './dialer.js'
 import { announceOpening } from './discovery-file.js'
+import type { WritingOptions } from './writing-options.js'
 
 export interface WriterThreadData {
   readonly directory: string

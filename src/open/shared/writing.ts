@@ -5,8 +5,8 @@ import { closeStore } from '../../log/close.js'
 import { attach, type NativeStore } from '../../native/binding.js'
 import { beginBackup } from '../bucket/backup.js'
 import { becomeNode, openOwn } from '../embedded.js'
-import type { WritingOptions } from './dialer.js'
 import { listenLocally } from './listener.js'
+import type { WritingOptions } from './writing-options.js'
 
 /** The longest that the final upload may delay the next writer, which uploads whatever remains. */
 const HANDOVER_MS = 2000

@@ -1,10 +1,11 @@
 // Enforces a limited token's restriction on reads. Every method of the engine is either narrowed or refused here, so a new
 // method does not compile until it has a rule.
+
 import { fromData, toData } from '../../base/error-data.js'
 import { forbiddenIfLimited, fromNative, TetralogError } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { Info } from '../../log/info.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { Health } from '../../log/read/health.js'
 import { countPurged } from '../../log/read/missed.js'
 import { ReadTurns } from '../../log/read/read-turns.js'

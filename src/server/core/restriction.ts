@@ -4,7 +4,7 @@
 import { hash } from 'node:crypto'
 import { fromNative } from '../../base/errors.js'
 import { Packer } from '../../log/codec/packer.js'
-import type { CheckedFilter } from '../../log/read/filter.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { writeFilter } from '../../log/read/filter-packer.js'
 import { admits, isExact, mayOverlap } from '../../log/read/patterns.js'
 import { canonicalLimits, isEntityWithin } from '../../native/binding.js'

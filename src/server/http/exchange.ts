@@ -18,8 +18,8 @@ import type { ServerConnection } from '../core/connection.js'
 import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'
 import { watchSender } from '../core/slow-sender.js'
+import type { HttpContext } from './context.js'
 import { corsHeaders } from './cors.js'
-import type { HttpContext } from './route.js'
 
 type Headers = Readonly<Record<string, string | number>>
 

@@ -1,16 +1,10 @@
 // The HTTP API is declared as a table of routes (routes.ts), so that routing, permissions and the OpenAPI document cannot
 // disagree. This file defines a route, and the call that its handler receives.
 
-import type { MessagePort } from 'node:worker_threads'
-import type { MemoryBudget } from '../../base/loop/memory-budget.js'
 import type { Permission } from '../../base/permissions.js'
-import type { ServeSettings } from '../../open/serve-options.js'
 import type { Store } from '../../store.js'
-import type { Access } from '../core/access.js'
-import type { Limits } from '../core/limits.js'
+import type { HttpContext } from './context.js'
 import type { HttpExchange } from './exchange.js'
-import type { Followers } from './followers.js'
-import type { Metrics } from './metrics.js'
 
 /** A JSON Schema. */
 export type Schema = Readonly<Record<string, unknown>>
@@ -52,20 +46,6 @@ export interface Route {
   readonly isProbe?: true
   isStream?(exchange: HttpExchange): boolean
   answer(call: HttpCall): Promise<void> | void
-}
-
-/** What all calls of a server have in common. */
-export interface HttpContext extends Pick<ServeSettings, 'name' | 'origins'> {
-  /** The store without the limits of any token. */
-  readonly whole: Store
-  readonly access: Access
-  readonly limits: Limits
-  readonly memory: MemoryBudget
-  readonly metrics: Metrics
-  readonly stopping: AbortSignal
-  readonly followers: Followers
-  /** Set if the server has a vault to ask. */
-  readonly vaultPort: MessagePort | undefined
 }
 
 export interface HttpCall extends HttpContext {

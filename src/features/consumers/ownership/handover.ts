@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto'
 import { stringifyJson } from '../../../base/platform.js'
 import type { StoreContext } from '../../../log/context.js'
-import type { CheckedFilter } from '../../../log/read/filter.js'
+import type { CheckedFilter } from '../../../log/read/checked-filter.js'
 import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint } from '../../../types/index.js'

@@ -1,6 +1,6 @@
 // What the writer and a consumer's owners say to each other: requests during the call `HOLD_CONSUMER`, and notes for the
 // next owner.
-import type { CheckedFilter } from '../../../log/read/filter.js'
+import type { CheckedFilter } from '../../../log/read/checked-filter.js'
 import type { Call } from '../../../log/writer.js'
 import type { Checkpoint } from '../../../types/index.js'
 import type { ParkedSelection } from '../parked.js'

@@ -5,7 +5,7 @@
 // waiting key (`waiting-keys.ts`), and gets a `KeyRecord` that is saved in the state log.
 
 import { GROUP_PREFIX } from '../../../base/system-events.js'
-import type { CheckedFilter } from '../../../log/read/filter.js'
+import type { CheckedFilter } from '../../../log/read/checked-filter.js'
 import { countMissed } from '../../../log/read/missed.js'
 import { admits } from '../../../log/read/patterns.js'
 import { LogQuery } from '../../../log/read/query.js'

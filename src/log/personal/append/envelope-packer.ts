@@ -11,7 +11,7 @@ import { fieldsOf, type NamedEvent, type PayloadField } from '../../append/paylo
 import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../../codec/payload.js'
-import type { CheckedFilter } from '../../read/filter.js'
+import type { CheckedFilter } from '../../read/checked-filter.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
 import {
   checkSubject,

@@ -3,7 +3,7 @@
 
 import { closed, invalidArgument } from '../../../base/errors.js'
 import { wait } from '../../../base/platform.js'
-import type { CheckedFilter } from '../../read/filter.js'
+import type { CheckedFilter } from '../../read/checked-filter.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations } from './declarations.js'
 import { type BlindIndex, PersonalData } from './personal-data.js'

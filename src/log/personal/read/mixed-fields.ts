@@ -2,7 +2,7 @@
 // values, so a filter on such a field is right only for events that do not have it encrypted.
 
 import { invalidArgument } from '../../../base/errors.js'
-import type { CheckedFilter } from '../../read/filter.js'
+import type { CheckedFilter } from '../../read/checked-filter.js'
 import type { DeclarationHistory } from './declaration-history.js'
 import { clearNames, type DeclaredFact, namesOf } from './declarations.js'
 

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../../../base/errors.js'
 import { stringifyJson } from '../../../base/platform.js'
-import type { CheckedFilter } from '../../read/filter.js'
+import type { CheckedFilter } from '../../read/checked-filter.js'
 import { admitsFact } from '../../read/patterns.js'
 
 export interface Rename {

@@ -1,0 +1,14 @@
+// The interface between the append queue and the writer, wherever that runs.
+import type { NativeStore } from '../../native/binding.js'
+
+/** Where packed appends go: to the addon, or over RPC. */
+export interface AppendTarget
+  extends Pick<
+    NativeStore,
+    'submit' | 'stage' | 'submitStaged' | 'unstage' | 'appendSync' | 'ref' | 'unref'
+  > {
+  /** Adds the retry headers that a submission needs for RPC. */
+  addRetryHeaders?(submission: Uint8Array): Uint8Array
+  /** Cancels an append unless it was already sent. Returns whether it was cancelled. With `awaitsSent`, a sent one still gets its outcome. */
+  withdraw?(sequence: number, awaitsSent: boolean): boolean
+}

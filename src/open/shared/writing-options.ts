@@ -1,0 +1,10 @@
+// The options that a process of a shared directory passes to its writer thread.
+import type { NodeSettings } from '../../log/node-settings.js'
+import type { DirectoryOptions } from '../bucket/cold.js'
+
+/** The options with which this process opens the engine if it gets the lock. */
+export interface WritingOptions extends DirectoryOptions {
+  readonly node?: NodeSettings | undefined
+  /** Set for the program's own `open()`, as opposed to a command or a helper thread. */
+  readonly isProgram?: boolean
+}
