@@ -24,7 +24,7 @@ export const TOPICS = [
     file: 'opening',
     title: 'Opening and inspecting',
     summary: 'The options for opening a store, its statistics, and the reports of its checks.',
-    sources: /^types\/(store|problems)$|manual-time/,
+    sources: /^types\/(store|problems|progress)$|manual-time/,
   },
   {
     file: 'events',
@@ -36,7 +36,7 @@ export const TOPICS = [
     file: 'reading',
     title: 'Reading',
     summary: 'Filters, queries, subscriptions and indexes.',
-    sources: /^types\/(reads|following|indexes)$|^log\/read\//,
+    sources: /^types\/(filters|reads|following|indexes)$|^log\/read\//,
   },
   {
     file: 'folds',
