@@ -9,10 +9,15 @@ import { GET_CONSUMERS } from '../consumers/calls.js'
 import { withReadableError } from '../consumers/encrypted-errors.js'
 import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
 
-/** The time for finding out whether stopped consumers have events left. A filter that no index serves may need far longer. */
+/**
+ * The timeout for checking whether stopped consumers have unprocessed events, in total. Without it, a filter that
+ * cannot use an index could take far longer.
+ */
 const SEARCH_MS = 2000
 
-/** A read-only store cannot tell whether a consumer is running. */
+/**
+ * Lists the problems of all consumers. A read-only store cannot tell which are running, so it reports none as stopped.
+ */
 export async function consumerProblems(
   context: StoreContext,
   isReadOnly = false,
@@ -35,7 +40,7 @@ export async function consumerProblems(
   return problems
 }
 
-/** Whether the consumer certainly would have nothing to do if it ran, as after it was closed at the end of the log. */
+/** Whether a consumer is known to have no work left, for example because it was closed at the end of the log. */
 async function isFinished(
   { session, time }: StoreContext,
   { unfinished, nextDueAt, lag }: ConsumerInfo,
@@ -53,7 +58,8 @@ async function isFinished(
       if (withoutSystemEvents(events, filters).length > 0) return false
     return true
   } catch {
-    // The search took too long, or it failed as the consumer would: for example, the log lacks its checkpoint.
+    // The search timed out, or hit an error that the consumer would hit too, such as a checkpoint that is not in the
+    // log.
     return false
   }
 }

@@ -1,4 +1,4 @@
-// The problems that the writer of a store knows of.
+// Collects the problems that a store's writer can detect: damage, its disk, journal and bucket, and failing tasks.
 
 import { messageOf } from '../../base/describe.js'
 import { fromNative } from '../../base/errors.js'
@@ -24,7 +24,7 @@ export async function writerReport(context: WriterContext): Promise<WriterReport
   const [ofDisk, ofBucket, binding] = await Promise.all([
     isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
     isReadOnly ? [] : unusedBucketOf(context),
-    // A binding that cannot be read was lost to damage, which is reported as such.
+    // If the binding to the vault cannot be read, the store is damaged, which `damageOf()` reports.
     readBinding(context).catch(() => undefined),
   ])
   const problems = [

@@ -28,12 +28,12 @@ export async function listProblems(context: StoreContext, askVault?: AskVault): 
     ofVault && orUnknown('vault', 2 * TIMEOUTS.problems, ofVault),
   ])
   session.refuseIfClosed()
-  // A server's context for a limited token shares the tasks of the whole store.
+  // In a server, a limited token's context shares the tasks of the whole store, which that token must not see.
   const own =
     context.limits === undefined
       ? [...failingTasksOf(context), ...context.stoppedProjections.list()]
       : []
-  // An embedded store is its own writer, and so finds its tasks twice.
+  // Duplicates are removed, because an embedded store is its own writer, and so lists its failing tasks twice.
   const all = [...shared, ...vault, ...own]
   return [...new Map(all.map((one) => [`${one.code} ${one.name} ${one.message}`, one])).values()]
 }
@@ -58,7 +58,7 @@ export async function vaultProblems(
   }
 }
 
-/** Returns the problems that every process of the store has alike. */
+/** Returns the problems of the store as a whole, which are the same in every process that uses it. */
 async function storeProblems(context: StoreContext, hasVault: boolean): Promise<Problem[]> {
   const answer = await askWriter((signal) =>
     context.writer.call(WRITER_STATS, 'problems', { signal }),
@@ -80,27 +80,29 @@ async function storeProblems(context: StoreContext, hasVault: boolean): Promise<
   ]
 }
 
-/** A limited token learns nothing about the rest of the store. */
+/**
+ * Checks only the connection and the journal, because a limited token must learn nothing about the rest of the store.
+ */
 async function connectionProblems(context: StoreContext): Promise<Problem[]> {
   const answer = await askWriter(async () => ({ head: await readHead(context.session) }))
   return 'code' in answer ? [answer] : journalProblemOf(context)
 }
 
-/** Returns the writer's answer, or the problem that there is none. */
+/** Returns the writer's response, or the problem WRITER_UNREACHABLE if the call fails or times out. */
 async function askWriter<T>(ask: (signal: AbortSignal) => Promise<T>): Promise<T | Problem> {
   const unreachable = (why: string): Problem => ({
     code: 'WRITER_UNREACHABLE',
     message: `The process that writes the store does not answer, so nothing else could be checked. Check that it runs and can be reached. ${why}`,
   })
-  const abandoning = new AbortController()
+  const controller = new AbortController()
   try {
-    const silence = unreachable(`It was silent for ${TIMEOUTS.problems / 1000} seconds.`)
-    return await within(TIMEOUTS.problems, ask(abandoning.signal), silence)
+    const timedOut = unreachable(`It was silent for ${TIMEOUTS.problems / 1000} seconds.`)
+    return await within(TIMEOUTS.problems, ask(controller.signal), timedOut)
   } catch (error) {
     if (hasCode(error, 'ERR_CLOSED')) throw error
     return unreachable(messageOf(error))
   } finally {
-    abandoning.abort()
+    controller.abort()
   }
 }
 

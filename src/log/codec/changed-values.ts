@@ -1,10 +1,10 @@
-// Warns of values that JSON accepts, but that come back as something else.
+// Warns of values that can be stored as JSON, but that are read back as something else.
 import { isFirstWarning, warn } from '../../base/warnings.js'
 
-/** The prototypes that were examined. */
+/** The prototypes that were already checked, so that each class is checked only once. */
 const examined = new WeakSet<object>()
 
-/** Warns once for a class if its instances have content outside their own properties, which alone are stored. */
+/** Warns once for each class whose instances would lose data, because JSON stores only their own properties. */
 export function warnOfHiddenContent(instance: object, prototype: object): void {
   if (examined.has(prototype)) return
   examined.add(prototype)
@@ -27,7 +27,10 @@ export function warnOfHiddenContent(instance: object, prototype: object): void {
   )
 }
 
-/** A declared event type may say `Date`, and the compiler cannot tell whether an `upcast` makes that true. */
+/**
+ * Warns that a Date is read back as a string. The compiler cannot reject an event type that declares a `Date`, because
+ * an `upcast` might convert the string back.
+ */
 export function warnOfDate(field: string): void {
   if (!isFirstWarning('date', field)) return
   warn(

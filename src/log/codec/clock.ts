@@ -30,9 +30,9 @@ function nsOf(value: unknown): bigint {
 }
 
 /**
- * Converts between times and clocks. An event's `clock` is a byte string that says when it happened. These functions use
- * the store's own encoding: 8 bytes that hold the nanoseconds since 1970 as a big-endian u64, which lasts until the year
- * 2554.
+ * Converts between times and clocks. An event's `clock` is a byte string that says when it happened. These functions
+ * use the store's own encoding: 8 bytes that hold the nanoseconds since 1970 as a big-endian u64, which lasts until the
+ * year 2554.
  *
  * @example
  * ```ts

@@ -8,7 +8,7 @@ import { notUnicode } from '../../base/validate/text.js'
 const INITIAL_BYTES = 64 * 1024
 // Buffers up to this size are reused, which covers an append of 8 MiB. Fresh memory costs more than copying into it.
 const KEPT_BYTES = 9 * 1024 * 1024
-// Keeps a mistake from taking all memory. The engine's own limit for an append is far lower.
+// Prevents a runaway value from using all memory. The engine's own limit for an append is far lower.
 const MAX_BYTES = 1024 * 1024 * 1024
 
 // Strings up to this length are encoded by a loop in JavaScript, which is faster than a call into the runtime.
@@ -21,7 +21,10 @@ export class Packer {
   view: DataView = new DataView(this.bytes.buffer)
   /** The offset of the next byte. */
   at = 0
-  /** Set while a value of unknown size is written. It throws to keep the buffer from growing to `needed` bytes. */
+  /**
+   * Called before the buffer grows to `needed` bytes, and may throw to prevent that. It is set while a value of unknown
+   * size is written.
+   */
   beforeGrowing: ((needed: number) => void) | undefined
 
   /** Makes room for a number of further bytes. */
@@ -59,7 +62,9 @@ export class Packer {
     this.view = new DataView(this.bytes.buffer)
   }
 
-  /** Zeroes a header, faster than fill() at this size. `count` must be a multiple of 4, and the space must be reserved. */
+  /**
+   * Zeroes a header, faster than fill() at this size. `count` must be a multiple of 4, and the space must be reserved.
+   */
   zeros(at: number, count: number): void {
     const { view } = this
     for (const end = at + count; at < end; at += 4) view.setUint32(at, 0)
@@ -105,7 +110,7 @@ export class Packer {
     this.at = at
   }
 
-  /** Writes the length of bytes, then the bytes. */
+  /** Writes a byte array's length, then its bytes. */
   lengthAndBytes(value: Uint8Array): void {
     this.u32(0)
     const start = this.at

@@ -1,8 +1,11 @@
-// Compiles a JSON Schema into a search for missing members. It ignores every other constraint, and requires only what a
-// stored output of the schema is certain to have.
+// Compiles a JSON Schema into a function that finds missing members. It ignores every other constraint, and requires
+// only the members that a value that passed the schema is certain to have after it was stored as JSON.
 import { memberPath } from './json.js'
 
-/** Returns the path of a member that a value lacks, such as `.lines[].sku`. It quotes only the schema, never the value. */
+/**
+ * Returns the path of a member that a value lacks, such as `.lines[].sku`. The path contains only names from the
+ * schema, never data from the value.
+ */
 export type MemberSearch = (value: unknown) => string | undefined
 
 export interface JsonSchema {
@@ -32,7 +35,10 @@ export function memberSearchOf(root: JsonSchema): MemberSearch | undefined {
     return steps.reduce((at: JsonSchema, step) => Object(at)[unescaped(step)], root) ?? {}
   }
 
-  /** JSON omits a member that is undefined, which one without a type, such as the result of a transform, may be. */
+  /**
+   * Whether a schema rules out undefined. A member without a type, such as the result of a transform, may be undefined,
+   * and JSON then omits it.
+   */
   function isDefined(given: JsonSchema): boolean {
     const schema = resolved(given)
     if (schema.type !== undefined || 'const' in schema || schema.enum !== undefined) return true
@@ -101,7 +107,10 @@ export function memberSearchOf(root: JsonSchema): MemberSearch | undefined {
     return [search && inItems(search)]
   }
 
-  /** A value lacks a member only if it does so in every alternative that it could be meant as. */
+  /**
+   * A value of a union is incomplete only if it lacks a member in every alternative that its type and discriminators
+   * allow.
+   */
   function ofUnion(schemas: readonly JsonSchema[]): MemberSearch | undefined {
     const alternatives = schemas.map((schema) => ({
       mayApply: testOf(resolved(schema)),
@@ -161,7 +170,7 @@ function inMember(
   if (search === undefined) return undefined
   return (value) => {
     const member = (value as Members | undefined)?.[key]
-    // A member that is absent may still be found in the prototype, as `constructor` is.
+    // A function can only be inherited from the prototype, as `constructor` is, so the member itself is absent.
     const path = typeof member === 'function' ? undefined : search(member)
     return path && memberPath('', [key]) + path
   }

@@ -92,8 +92,8 @@ const NAMESPACE = Buffer.from('6f0b8f2c5a3d4e0c9b1f7d2a4c6e8135', 'hex')
  * Derives a UUID from text. The same text always produces the same UUID, so you can turn an order number or a client's
  * `Idempotency-Key` into the `id` of an event or a command.
  *
- * The result is a UUIDv5 (RFC 9562) in the namespace `6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135`. Programs in other languages
- * can therefore compute it too, for example with Python's `uuid.uuid5(namespace, text)`.
+ * The result is a UUIDv5 (RFC 9562) in the namespace `6f0b8f2c-5a3d-4e0c-9b1f-7d2a4c6e8135`. Programs in other
+ * languages can therefore compute it too, for example with Python's `uuid.uuid5(namespace, text)`.
  *
  * @param text Any string that is not empty.
  * @throws {TetralogError} ERR_INVALID_ARGUMENT if `text` is empty, or is not a string of valid Unicode.

@@ -4,7 +4,7 @@ import type { CallDeclaration } from '../writer.js'
 
 const PROVING = { right: 'read', lasts: 'long' } as const
 
-/** Takes the size, or undefined for all events. */
+/** The argument is the number of events that the head covers, or undefined for all events. */
 export const TREE_HEAD: CallDeclaration<number | undefined, NativeTreeHead> = {
   ...PROVING,
   name: 'treeHead',
@@ -12,8 +12,8 @@ export const TREE_HEAD: CallDeclaration<number | undefined, NativeTreeHead> = {
 }
 
 /**
- * Only the store's own threads and processes use this. Clients call `proveEvent`, whose large responses a server
- * limits.
+ * Only the store's own threads and processes use this call. Clients call `proveEvent` instead, so that the server can
+ * limit its large responses.
  */
 export const INCLUSION: CallDeclaration<
   readonly [position: number, size: number | undefined],

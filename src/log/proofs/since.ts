@@ -13,7 +13,7 @@ import { base64, withCatchUp } from './proving.js'
 /** The most leaves that the engine hashes in one call, so that an abort need not wait long. */
 export const STEP_LEAVES = 1 << 16
 
-/** Checks a trusted head against the roots that the store has saved. */
+/** Checks a trusted head against the Merkle tree that the writer has saved, without recomputing the tree. */
 export function compareSince({ session, writer }: StoreContext, since: HeadText): Promise<void> {
   return check(session, since, async () => (await writer.call(TREE_HEAD, since.size)).root)
 }

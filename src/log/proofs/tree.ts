@@ -1,4 +1,4 @@
-// Controls access to the Merkle tree in the writer.
+// Serialises the writer's use of the Merkle tree, and refuses it on a node that has lost events.
 import { CodedError } from '../../base/errors.js'
 import type { NativeStore } from '../../native/binding.js'
 import type { WriterContext } from '../context.js'

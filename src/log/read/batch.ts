@@ -23,7 +23,7 @@ import { type DataKey, isEnvelopeType } from '../personal/codec/envelope.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
-/** The offset of a record's flags, and one of them. docs/format.md fixes both. */
+/** The offset of a record's flags, and the flag for an id that the caller supplied. docs/format.md specifies both. */
 const [RECORD_FLAGS, SUPPLIED_ID] = [44, 0x02]
 
 const LINK_BYTES = 32
@@ -39,14 +39,17 @@ function isSelfContained(bytes: Uint8Array): boolean {
   return ((bytes[BATCH.flags] as number) & BATCH_FLAG.selfContained) !== 0
 }
 
-/** Wraps a packed batch. A self-contained one cannot be read again, so programs only get views of a copy of its memory. */
+/**
+ * Wraps a packed batch. The events of a self-contained batch cannot be read from the store again, so their byte fields
+ * point into a copy of the batch, which a program may safely transfer.
+ */
 export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
   return isSelfContained(bytes)
     ? new SelfContainedBatch(bytes, source)
     : new EventBatch(bytes, source)
 }
 
-/** Returns the positions of the events that need a source; undefined if there are none. */
+/** Returns the positions of a packed batch's events, or undefined if the batch is empty or self-contained. */
 export function positionsIn(bytes: Uint8Array): Iterable<number> | undefined {
   if (isSelfContained(bytes)) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -96,8 +99,8 @@ export interface BatchSource {
 const LINKS_AT_ONCE = 256
 
 /**
- * The text of the most recently decoded batch. If the batch held it, it would live as long as any of the batch's
- * events.
+ * The text of the most recently decoded batch. It is kept outside the batch, where it would stay in memory for as long
+ * as any of the batch's events.
  */
 const decoded = { serial: 0, text: '' }
 
@@ -123,9 +126,9 @@ export class EventBatch {
   #typeSerial = -1
   #type = -1
   #encoding: number = PAYLOAD_KIND.none
-  /** The data keys of its encrypted events. */
+  /** The data keys of the encrypted events, indexed by `#keyIndex()`. */
   #keys: (DataKey | undefined)[] | undefined
-  /** Cached previous links, and the offset of the first row that they belong to. */
+  /** The cached previous links of consecutive rows. `#linksFrom` is the offset of the first of those rows. */
   #links: Bytes | undefined
   #linksFrom = 0
 
@@ -256,7 +259,7 @@ export class EventBatch {
     this.#keys[this.#keyIndex(row)] = key
   }
 
-  /** Rows in a slab are not adjacent, but they are at least a row apart, so the index is still unique. */
+  /** The rows in a slab (see point-reads.ts) are not adjacent, but they never overlap, so the index is still unique. */
   #keyIndex(row: number): number {
     return Math.floor((row - this.#rowsAt) / ROW.bytes)
   }
@@ -320,20 +323,23 @@ export class EventBatch {
     if (this.view.getFloat64(row + ROW.version, true) === 0) return new Uint8Array(LINK_BYTES)
     const copy = this.#copyOf(row)
     if (copy !== undefined) return copy.previousLink(copy.row(0))
-    const asked = (row - this.#linksFrom) / ROW.bytes
+    const rowsFromFirst = (row - this.#linksFrom) / ROW.bytes
     let links = this.#links
-    let at = asked * LINK_BYTES
-    if (links === undefined || at < 0 || at >= links.length || !Number.isInteger(asked)) {
-      // Also fetch the links of the following events, which will probably be needed. Events in a slab are fetched one
-      // at a time.
-      links = this.#askForLinks(row, Math.max(1, Math.min(this.count - index, LINKS_AT_ONCE)))
+    let at = rowsFromFirst * LINK_BYTES
+    if (links === undefined || at < 0 || at >= links.length || !Number.isInteger(rowsFromFirst)) {
+      // Also fetch the links of the following events, which will probably be needed. A slab (see point-reads.ts) has no
+      // table of rows, so its links are fetched one at a time.
+      links = this.#fetchPreviousLinks(
+        row,
+        Math.max(1, Math.min(this.count - index, LINKS_AT_ONCE)),
+      )
       at = 0
     }
     return new Uint8Array(links.buffer, links.byteOffset + at, LINK_BYTES)
   }
 
   /** Fetches and caches the previous links of `count` rows, starting at `row`. */
-  #askForLinks(row: number, count: number): Bytes {
+  #fetchPreviousLinks(row: number, count: number): Bytes {
     const positions = new Float64Array(count)
     for (let i = 0; i < count; i++) {
       positions[i] = this.view.getFloat64(row + i * ROW.bytes + ROW.position, true)
@@ -382,7 +388,7 @@ export class EventBatch {
     return false
   }
 
-  /** Reads the references of the tags, which are stored in the record as LEB128 after their number. */
+  /** Reads the string references of an event's tags. The record stores them as LEB128, after the tag count. */
   #tagReferences(row: number, count: number): number[] {
     const references: number[] = []
     let at = this.#idAt(row) + UUID_BYTES + 1
@@ -435,7 +441,9 @@ export class EventBatch {
   }
 }
 
-/** Defined outside the class, because a closure created in a method would retain the batch, and so the store's files. */
+/**
+ * Defined outside the class, because a closure created in a method would retain the batch, and so the store's files.
+ */
 function textsIn(texts: ReadonlyMap<number, string>): Texts {
   return { get: (_serial, reference) => texts.get(reference) }
 }
@@ -478,12 +486,12 @@ const NO_TAGS: readonly string[] = Object.freeze([])
 
 const NO_SOURCE = { text: neverAsked, previousLinks: neverAsked, event: neverAsked }
 
-/** Replaces the source of a detached event, which never needs one. */
+/** Stands in for the source's methods in a detached event, which never calls them. */
 function neverAsked(): never {
   throw new Error('a detached event has its previous link, and keeps its memory')
 }
 
-/** A batch whose items are decoded in parts, so that neither the thread nor a garbage collection is busy for long. */
+/** A batch whose items are decoded in parts, to avoid blocking the event loop and to keep garbage collections short. */
 export interface DecodedBatch<T> {
   readonly count: number
   /** Whether it is the last batch of its read. */
@@ -496,9 +504,9 @@ export interface DecodedBatch<T> {
   items(from: number, to: number): T[]
 }
 
-/** A part of what a follower reads. */
+/** A slice of a follower's batch that is delivered as a unit. */
 export interface BatchPart {
-  /** The number of the batch's events up to the end of the part. */
+  /** The index in the batch of the first event after this part. */
   readonly end: number
   /** Once this part is delivered, so is every match up to this position. -1 is the start of the log. */
   readonly upTo: number
@@ -533,7 +541,10 @@ export function decodeParts(bytes: Uint8Array): {
   return { parts, gaps }
 }
 
-/** Returns how far a read has come after a batch that is not its last: to the last event, or to a follower's position. */
+/**
+ * Returns the point from which a read can resume after a batch that is not its last. `after` is the position or version
+ * of the batch's last event, or for a follower the position that its last part reaches.
+ */
 export function readUpTo(
   bytes: Uint8Array,
   order: 'position' | 'version' | 'checkpoint',
@@ -586,9 +597,9 @@ export function decodeNames<T>(bytes: Uint8Array, infoOf: (row: NameInfo) => T):
   }
 }
 
-/** A run of missed events between two delivered ones. */
+/** Events that a follower has missed between two delivered events, because retention had hidden them. */
 export interface Gap {
-  /** Position of the last of them. */
+  /** The position of the last missed event. */
   readonly last: number
   readonly events: number
 }

@@ -8,8 +8,8 @@ import { readEvent } from './single-events.js'
 import { allSpec, positionsSpec } from './spec.js'
 
 /**
- * An older server reads only ranges. Gaps up to this size are included, because a few extra events cost less than a
- * call.
+ * A server of an older release can read only ranges of positions. Positions at most this far apart share a range,
+ * because reading a few extra events costs less than another request.
  */
 const MAX_STEP = 4
 

@@ -21,7 +21,10 @@ export function selectionOf<E extends EventType>(
     >
 }
 
-/** Describes a read of events. `spec` packs it for the engine. `filters` are needed only if they may search the blind index. */
+/**
+ * Describes a read of events. `spec` packs the read for the engine. `filters` are needed only if they may search the
+ * blind index.
+ */
 export function eventRequest<E extends EventType>(
   session: Session,
   { limit, signal, decrypt }: Window,

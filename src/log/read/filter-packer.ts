@@ -12,7 +12,9 @@ import type { CheckedFilter } from './checked-filter.js'
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })
 
-/** Writes a list of alternative filters. An empty list must match nothing, but the engine would read it as everything. */
+/**
+ * Writes a list of alternative filters. An empty list must match nothing, but the engine would read it as everything.
+ */
 export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]): void {
   if (filters.length === 0) {
     packer.u32(1)
@@ -47,8 +49,8 @@ function writeExtension(
 
 export function writeFilter(packer: Packer, filter: CheckedFilter): void {
   const { entity, scope, tags, payload, metadata, id } = filter
-  // A range without bounds matches every event. It is dropped, so that the engine's check against deleting everything
-  // sees that.
+  // A range without bounds matches every event. It is left out, so that the engine still recognises a filter that would
+  // delete everything.
   const clock = (filter.clock?.from ?? filter.clock?.to ?? filter.clock?.before) && filter.clock
   const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined
   const factPatterns = fact === undefined ? filter.fact : undefined
@@ -82,9 +84,9 @@ export function writeFilter(packer: Packer, filter: CheckedFilter): void {
 }
 
 /**
- * Encodes exact numbers so that earlier releases handle them safely. Those reject the `{ rawJSON }` form, which is
- * right for a long number, since they would round it. A short number is marked with a capital E instead, and they read
- * it as an ordinary number.
+ * Encodes exact numbers so that earlier releases handle them safely. A long number keeps the `{ rawJSON }` form, which
+ * those releases reject instead of rounding the number. A short number is marked with a capital E, and they read it as
+ * an ordinary number.
  */
 function forEngine(match: JsonMatch): JsonMatch {
   const spelled = (item: unknown): unknown => {

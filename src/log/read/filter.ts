@@ -28,7 +28,7 @@ const CLOCK_KEYS = ['from', 'to', 'before'] as const
 const PATTERN_KEYS = ['exact', 'prefix', 'glob'] as const
 const TAG_KEYS = ['any', 'all'] as const
 
-/** One filter, which matches every event. */
+/** A filter list that matches every event. */
 export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze({})])
 
 type Check<T> = (value: unknown, argument: string) => T
@@ -177,7 +177,7 @@ export function checkTagList(value: unknown, argument: string): readonly string[
   return literal('tag', checkStrings(value, argument))
 }
 
-/** Returns names that cannot be patterns, and warns if one looks like a pattern. */
+/** Returns names that are matched literally, and warns about any that looks like a pattern. */
 function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly string[] {
   for (const name of names) warnOfStar(name, kind, (quoted) => noPattern(kind, quoted))
   return names

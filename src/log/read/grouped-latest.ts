@@ -9,7 +9,7 @@ import { Cursor } from './reading.js'
 import type { Session } from './session.js'
 import { latestSpec } from './spec.js'
 
-/** The longest list that a server answers without another thread. */
+/** The most entities that a server looks up inline, without using its thread pool. */
 const MAX_ENTITIES = 128
 
 type Latest = RecordedEvent | undefined
@@ -57,11 +57,11 @@ async function readGroup(
       }
     }
   } catch (error) {
-    // One name or event may be at fault, or the connection was lost between batches. Unless the error applies to all,
-    // retry singly.
+    // The error may concern only one name or event, or the connection may have been lost between batches. So each
+    // remaining entity is retried separately, unless the error applies to all of them.
     const hasTimedOut = group.size === entities.length && hasCode(error, 'ERR_UNREACHABLE')
-    const isOfAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
-    rest = isOfAll ? () => Promise.reject(error) : readAlone
+    const appliesToAll = hasTimedOut || hasCode(error, 'ERR_CHECKPOINT_DIVERGED')
+    rest = appliesToAll ? () => Promise.reject(error) : readAlone
   }
   for (const [entity, settles] of group) for (const settle of settles) settle(rest(entity))
 }

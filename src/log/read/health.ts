@@ -1,18 +1,22 @@
+// Tracks what keeps an open store from working properly: a lost journal or server, an unavailable bucket, and failing
+// background tasks.
+
 import { messageOf } from '../../base/describe.js'
 import { bucketReason } from '../../base/errors.js'
 import { longWait, Task, type TaskStatus } from '../../base/loop/task.js'
 import type { BucketStats } from '../../types/index.js'
 
-const WAITS = 'A subscription, projection or consumer is waiting for cold events, and keeps trying.'
+const OUTAGE_MESSAGE =
+  'A subscription, projection or consumer is waiting for cold events, and keeps trying.'
 
 /**
- * Tracks whether a store is receiving other writers' events. A node without its journal is not, nor is a client without
- * its server.
+ * Tracks whether a store is receiving other writers' events. It is not if it is a node that has lost its journal, or a
+ * client that has lost its server.
  */
 export class Health {
   /** The id of the node that serves the reads, if the store is replicated. */
   node: string | undefined
-  /** The store's background tasks that are failing, and that no consumer or statistic reports. */
+  /** The failing background tasks that `problems()` lists, because no consumer's status or statistic reports them. */
   readonly failingTasks = new Set<TaskStatus>()
   #problem: string | undefined
   readonly #listeners = new Set<() => void>()
@@ -20,7 +24,7 @@ export class Health {
   readonly #stalled = new Set<object>()
   #outage: Task | undefined
 
-  /** Why its reads may be stale. */
+  /** Why the store's reads may be stale, or undefined if it is receiving events. */
   get problem(): string | undefined {
     return this.#problem
   }
@@ -35,12 +39,15 @@ export class Health {
   get bucketProblem(): BucketStats['problem'] {
     const error = this.#outage?.problem?.error
     const reason = bucketReason(error)
-    return reason && { reason, message: `${WAITS} ${messageOf(error)}` }
+    return reason && { reason, message: `${OUTAGE_MESSAGE} ${messageOf(error)}` }
   }
 
   stall(follower: object, error: unknown): void {
     this.#stalled.add(follower)
-    this.#outage ??= new Task({ backoff: [0, 0], warning: longWait(WAITS, 'TETRALOG_BUCKET') })
+    this.#outage ??= new Task({
+      backoff: [0, 0],
+      warning: longWait(OUTAGE_MESSAGE, 'TETRALOG_BUCKET'),
+    })
     this.#outage.failed(error)
   }
 

@@ -10,7 +10,7 @@ import type { CheckedFilter } from './checked-filter.js'
 /** The minimum depth to print, so that most filters appear in full. */
 const FILTER_DEPTH = 6
 
-/** Written out, since versions of @types/node have different names for it. */
+/** Declared here, because the name of this type differs between versions of @types/node. */
 type StylizeOptions = InspectOptions & { stylize(text: string, style: 'special'): string }
 
 /** What util.inspect() passes to a method `[inspect.custom]`. */
@@ -28,7 +28,7 @@ export function shown(
     const depth = options.depth === null ? null : Math.max(options.depth ?? 0, FILTER_DEPTH)
     return `${name} ${inner(Object.fromEntries(fields), { ...options, depth })}`
   } catch {
-    // An object that only inherits from a real one has no fields, and a logger must not fail with it.
+    // An object that merely inherits from an instance lacks its private fields, and logging it must not throw.
     return name
   }
 }

@@ -30,7 +30,7 @@ export function checkJsonMatch(value: unknown, argument: string, depth = 1): Jso
   const copy: Record<string, JsonMatch[string]> = {}
   for (const key of keys) {
     const wanted = checkWanted((value as JsonMatch)[key], `${argument}.${key}`, depth)
-    // An assignment would not shadow __proto__.
+    // Assigning to `__proto__` would set the prototype instead of creating a member.
     if (key in copy) Object.defineProperty(copy, key, { value: wanted, enumerable: true })
     else copy[key] = wanted
   }
@@ -47,7 +47,7 @@ function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatc
   }
   if (isRecord(wanted) && !isRawJson(wanted)) return checkJsonMatch(wanted, argument, depth + 1)
   const scalar = checkScalar(wanted, argument)
-  // Outside a list, the object would be a condition on a member named rawJSON.
+  // An exact number is wrapped in a list. On its own, it would be read as a condition on a member named rawJSON.
   return isRecord(scalar) ? Object.freeze([scalar]) : scalar
 }
 
@@ -75,7 +75,7 @@ export function refuseRoundedNumbers(filters: readonly Filter[], argument: strin
   for (const { payload, metadata } of filters) visit({ payload, metadata }, argument)
 }
 
-/** A number beyond 64 bits is probably a measurement, for which rounding is expected. */
+/** Warns once per field about a rounded id. A number beyond 64 bits is probably a measurement, which may be rounded. */
 function warnIfRoundedId(value: number, argument: string): void {
   if (Math.abs(value) > 2 ** 64) return
   const field = argument.replace(/\[\d+\]/g, '')

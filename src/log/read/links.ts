@@ -20,7 +20,7 @@ const LOST_LINK = LOST_LINK_START.padEnd(LINK_DIGITS, '0')
 /** The maximum number of broken links that a report lists. */
 const LISTED_MAX = 1000
 
-/** The last event of an entity so far. */
+/** The most recently verified event of an entity. */
 interface LastEvent {
   readonly version: number
   readonly link: string
@@ -32,10 +32,10 @@ interface LastEvent {
  *
  * Some things cannot be verified:
  *
- * - A chain may start after version 0. Its first `previousLink` is then trusted, as is the first one after a gap, and the
- *   `link` of a redacted event.
- * - Hashes cannot show that events are missing from the end of a chain. To detect that, compare the last `link` with one
- *   that you kept.
+ * - A chain may start after version 0. Its first `previousLink` is then trusted, as is the first one after a gap, and
+ *   the `link` of a redacted event.
+ * - Hashes cannot show that events are missing from the end of a chain. To detect that, compare the last `link` with
+ *   one that you kept.
  * - JSON that was appended as bytes may lose its white space in an export. Verify such events as they are read from the
  *   store.
  *
@@ -114,7 +114,9 @@ function whyBroken(
     : 'its link does not match its content'
 }
 
-/** Computes the possible links of an event. There are several if `{ base64 }` could be either JSON or exported bytes. */
+/**
+ * Computes the possible links of an event. There are several if `{ base64 }` could be either JSON or exported bytes.
+ */
 function candidates(event: ExportedEvent, argument: string): string[] {
   const id = new Uint8Array(16)
   writeUuid(id, 0, event.id, `${argument}.id`)

@@ -10,7 +10,7 @@ const PATH_MAX_BYTES = 4096
 
 /** What an option accepts, for its error messages. */
 export interface PathRules {
-  /** The one field of an event that may stand alone. */
+  /** The only field of an event that is a valid path by itself, without a member. */
   readonly field: string
   readonly examples: string
   /** The message for a path with brackets or stars. */
@@ -40,6 +40,6 @@ export function checkMemberPath(
   return path
 }
 
-/** Returns a path in the form that options take. */
+/** Formats a path as a caller would pass it: as a dotted string, or as a list if that string would be ambiguous. */
 export const shownPath = (path: readonly string[]): string | readonly string[] =>
   path.some((name) => /^$|[.*[]/.test(name)) ? path : path.join('.')

@@ -21,7 +21,7 @@ export async function countMissed(
   }
 }
 
-/** Counts those of the missed events that a compaction has purged. Only their entity and fact are matched. */
+/** Counts the missed events that a compaction has purged. Only their entity and fact can still be matched. */
 export function countPurged(
   session: Session,
   filters: readonly CheckedFilter[],
@@ -32,6 +32,7 @@ export function countPurged(
   return countMissed(session, withoutScope, range)
 }
 
+/** Adds up a follower's missed events as its position advances. */
 export class MissedEvents {
   #passed = 0
   /** The gaps after the position that was last passed to `upTo()`. */

@@ -31,7 +31,7 @@ export function admitsFact(filter: CheckedFilter, fact: string): boolean {
   return admits(filter, 'fact', fact)
 }
 
-/** Validates a glob during the call, and reports the engine's complaint under the caller's name for the argument. */
+/** Validates a glob immediately, and reports the engine's error under the caller's name for the argument. */
 export function refuseInvalidGlob(glob: string, argument: string): void {
   try {
     admits({ entity: [{ glob }] }, 'entity', '')
@@ -59,7 +59,7 @@ export function mayOverlap(
   return ones.some((one) => others.some((other) => overlap(one, other)))
 }
 
-/** Whether a pattern is a full name. */
+/** Whether a pattern is a literal name, rather than a prefix or a glob. */
 export const isExact = (pattern: Pattern): boolean => literalStart(pattern).endsWith('\0')
 
 /**

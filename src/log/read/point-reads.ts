@@ -60,7 +60,7 @@ export class PointReads {
   /** Starts a new slab with room for `needed` bytes, and for any entity name. */
   #renew(needed: number): void {
     const length = Math.max(SLAB_BYTES, BATCH.bytes + needed)
-    // Zeroed, because posting a view to another thread takes the whole slab along.
+    // The slab is zeroed, because posting a view to another thread copies all of it, including the unused bytes.
     this.#slab = Buffer.alloc(length)
     // Transferring one event's bytes would detach the slab from all its events. Only memory that JavaScript allocated
     // may be marked: Node.js marks the addon's memory itself, and aborts if it is marked twice.
@@ -75,7 +75,9 @@ export class PointReads {
     return this.#slab
   }
 
-  /** Writes the name where the engine will write its event, and returns its length in bytes. */
+  /**
+   * Passes an entity's name to the engine by writing it where the event will go. Returns the name's length in bytes.
+   */
   #put(entity: string): number {
     return putText(this.#slab, this.#at, entity)
   }

@@ -35,12 +35,20 @@ export class LogQuery<E extends EventType = EventType>
   readonly #session: Session
   readonly #filters: readonly CheckedFilter[]
   readonly #window: Window
-  /** Set for a program's own query, whose filters may refer to encrypted fields. */
-  readonly #isOwn: boolean
+  /**
+   * True if the filters come straight from the program, so that conditions on encrypted fields must still be translated
+   * for the blind index.
+   */
+  readonly #needsBlinding: boolean
 
-  constructor(session: Session, filters: readonly CheckedFilter[], window: Window, isOwn = false) {
+  constructor(
+    session: Session,
+    filters: readonly CheckedFilter[],
+    window: Window,
+    needsBlinding = false,
+  ) {
     super()
-    this.#isOwn = isOwn
+    this.#needsBlinding = needsBlinding
     this.#session = session
     this.#filters = filters
     this.#window = window
@@ -67,9 +75,9 @@ export class LogQuery<E extends EventType = EventType>
     return signal === undefined ? LogQuery.windowOf(query) : 'a signal'
   }
 
-  /** This is looked up for each read, because a program may keep a query while the declaration changes. */
+  /** Looked up for each read, because the declaration of personal data may change while a program keeps a query. */
   get #personal(): Session['personal'] {
-    return this.#isOwn ? this.#session.personal : undefined
+    return this.#needsBlinding ? this.#session.personal : undefined
   }
 
   get filters(): readonly CheckedFilter[] {
@@ -91,17 +99,20 @@ export class LogQuery<E extends EventType = EventType>
       const filters = this.#blinded(mixed)
       const spec = (limit: number | undefined) => querySpec(filters, window, limit)
       const request = eventRequest<E>(this.#session, window, spec, this.#personal && filters)
-      return mixed?.length ? this.#checking(request, mixed) : request
+      return mixed?.length ? this.#withMixedFieldCheck(request, mixed) : request
     } catch (error) {
-      // A read reports errors by rejecting.
+      // Defer the error until the spec is packed, so that the read rejects instead of throwing synchronously.
       return eventRequest<E>(this.#session, window, () => {
         throw error
       })
     }
   }
 
-  /** The check follows the first batch, so that it covers every event that the read can see. */
-  #checking<T>(request: ReadRequest<T>, mixed: readonly MixedField[]): ReadRequest<T> {
+  /**
+   * Makes a read fail if its filters would miss events that have a mixed field encrypted (see mixed-fields.ts). The
+   * check runs after the first batch is fetched, so that it covers every event that the read can see.
+   */
+  #withMixedFieldCheck<T>(request: ReadRequest<T>, mixed: readonly MixedField[]): ReadRequest<T> {
     let checked: Promise<void> | undefined
     return {
       ...request,
@@ -113,11 +124,15 @@ export class LogQuery<E extends EventType = EventType>
     }
   }
 
-  /** This is deferred until the query is read, because `fact()` may be called after a searchable field was filtered. */
+  /**
+   * Returns the filters with searchable fields translated for the blind index. This is deferred until the query is
+   * read, because the translation depends on the facts, and `fact()` may be called after the field was filtered.
+   */
   #blinded(mixed?: MixedField[]): readonly CheckedFilter[] {
     const { personal } = this.#session
-    // Other filters were translated when they were saved or started, but a field may have been renamed since.
-    const filters = this.#isOwn
+    // Internal filters were translated when they were saved or their reader started, but a field may have been renamed
+    // since.
+    const filters = this.#needsBlinding
       ? (personal?.blind(this.#filters, 'filter', mixed) ?? this.#filters)
       : (personal?.withOtherNames(this.#filters, 'filter') ?? this.#filters)
     this.#session.declarations?.onFilters?.(filters)
@@ -127,7 +142,7 @@ export class LogQuery<E extends EventType = EventType>
   /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */
   #changeFilters(change: (filter: CheckedFilter) => CheckedFilter): LogQuery<E> {
     const filters = this.#filters.map((filter) => Object.freeze(change(filter)))
-    return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#isOwn)
+    return new LogQuery(this.#session, Object.freeze(filters), this.#window, this.#needsBlinding)
   }
 
   #coordinate(name: Coordinate, value: readonly Pattern[]): LogQuery<E> {
@@ -187,7 +202,12 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   #changeWindow(change: Window): Query<E> {
-    return new LogQuery(this.#session, this.#filters, { ...this.#window, ...change }, this.#isOwn)
+    return new LogQuery(
+      this.#session,
+      this.#filters,
+      { ...this.#window, ...change },
+      this.#needsBlinding,
+    )
   }
 
   from(position: number): Query<E> {

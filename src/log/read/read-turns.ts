@@ -4,14 +4,15 @@
 import { env } from '../../base/platform.js'
 
 /**
- * One step of a read. It resolves with a boolean if another step is needed: true if that must be a cold step, which
- * waits for the bucket.
+ * One step of a read. It resolves with the result, or with a boolean if another step is needed: true if the next step
+ * is cold, which means that it waits for the bucket.
  */
 export type ReadStep<T> = (isCold: boolean) => Promise<T | boolean>
 
 const POOL_THREADS = Number(env.UV_THREADPOOL_SIZE) || 4
 const ALL_BUT_ONE = Math.max(POOL_THREADS - 1, 1)
 
+/** A counting semaphore, which serves its waiters in order. */
 class Slots {
   #free: number
   /** A Set serves as a queue whose first entry can be removed in constant time. */
@@ -49,7 +50,7 @@ export class ReadTurns {
     this.#steps = new Slots(isTrusted ? 2 * POOL_THREADS : ALL_BUT_ONE)
   }
 
-  /** Runs work on the pool that has only one step. */
+  /** Runs pool work that consists of a single step. */
   async once<T>(work: () => Promise<T>): Promise<T> {
     return (await this.run(async () => ({ result: await work() }))).result
   }
@@ -84,12 +85,12 @@ export class ReadTurns {
   }
 }
 
-const ofCalls = new WeakMap<AbortSignal, ReadTurns>()
+const turnsBySignal = new WeakMap<AbortSignal, ReadTurns>()
 
 /** Makes all reads that use the signal of a server call count against the limits of that call's token. */
 export function readInTurns(signal: AbortSignal, turns: ReadTurns | undefined): void {
-  if (turns !== undefined) ofCalls.set(signal, turns)
+  if (turns !== undefined) turnsBySignal.set(signal, turns)
 }
 
 export const turnsOf = (signal: AbortSignal | undefined): ReadTurns | undefined =>
-  signal && ofCalls.get(signal)
+  signal && turnsBySignal.get(signal)

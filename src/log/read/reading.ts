@@ -34,7 +34,10 @@ export interface ReadRequest<T> {
   decode(bytes: Uint8Array, source: BatchSource): DecodedBatch<T>
   /** Prepares items for delivery, for example by attaching data keys. Returns a promise only if it has to wait. */
   readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
-  /** Drops items that the engine cannot tell from the wanted ones. The cursor then counts and applies the limit itself. */
+  /**
+   * Filters out false matches that the engine cannot detect, such as blind index matches of erased subjects. If this is
+   * set, the cursor counts and applies the limit instead of the engine.
+   */
   readonly select?: ((items: readonly T[], head: number) => Promise<T[]>) | undefined
 }
 
@@ -50,19 +53,20 @@ export class Cursor<T> implements WaitingRead {
   readonly #request: ReadRequest<T>
   readonly #limit: number | undefined
   #native: EngineRead | undefined
-  // Obtained before the read begins, so that it covers everything that the events can refer to.
+  // The session's source. It is obtained before the read begins, so that it keeps every file that the events refer to.
   #shared: BatchSource | undefined
   #source: BatchSource | undefined
-  #ahead: Promise<Uint8Array | null> | undefined
+  #prefetched: Promise<Uint8Array | null> | undefined
   // Settles the call that waits for the engine.
   #waiter: Resolve | undefined
   // The batch that is being delivered.
   #batch: DecodedBatch<T> | undefined
-  /** The number of its items that were delivered. */
+  /** The number of items of `#batch` that were delivered. */
   #delivered = 0
-  /** The number of its parts that were delivered. */
+  /** The number of parts of `#batch` that were delivered. */
   #part = 0
   #head = -1
+  /** The number of items that may still be fetched from the engine. It is 0 after the last batch. */
   #left: number
   /** The number of items that may still be delivered after `select`. */
   #wanted: number
@@ -109,7 +113,7 @@ export class Cursor<T> implements WaitingRead {
     return this.#wait(() => {
       // If the check below throws, nothing awaits this promise.
       work.catch(() => {})
-      this.#check()
+      this.#throwIfStopped()
       return work
     }, map)
   }
@@ -137,7 +141,7 @@ export class Cursor<T> implements WaitingRead {
   #pull(): Promise<T[] | undefined> {
     if (this.#ended) return Promise.resolve(undefined)
     if (this.#batch !== undefined) return this.#pullPart(this.#batch)
-    if (this.#left <= 0) return this.#nothing(undefined)
+    if (this.#left <= 0) return this.#endWith(undefined)
     if (this.#native === undefined) {
       if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
       try {
@@ -148,18 +152,18 @@ export class Cursor<T> implements WaitingRead {
         return Promise.reject(error)
       }
     }
-    return this.#ask(
+    return this.#callEngine(
       (native) => {
-        const next = this.#ahead ?? this.#next(native)
-        this.#ahead = undefined
+        const next = this.#prefetched ?? this.#next(native)
+        this.#prefetched = undefined
         return next
       },
       (bytes) => {
         if (!resultBudget.isSpent()) return this.#take(bytes)
-        // Other reads, whose batches came in the same turn, have used up its time.
+        // Other reads whose batches arrived in this turn of the event loop have used up its time budget.
         return resultBudget.nextTurn(this.#turns).then(() => {
           if (this.#ended) return undefined
-          this.#check()
+          this.#throwIfStopped()
           return this.#take(bytes)
         })
       },
@@ -169,7 +173,7 @@ export class Cursor<T> implements WaitingRead {
   #pullPart(batch: DecodedBatch<T>): Promise<T[] | undefined> {
     if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
     try {
-      this.#check()
+      this.#throwIfStopped()
       return Promise.resolve(this.#nextPart(batch))
     } catch (error) {
       this.#end(error)
@@ -186,9 +190,11 @@ export class Cursor<T> implements WaitingRead {
     return batch.items(from, to)
   }
 
-  /** Returns the first batch if the engine can produce it without blocking. Otherwise the read starts asynchronously. */
+  /**
+   * Returns the first batch if the engine can produce it without blocking. Otherwise the read starts asynchronously.
+   */
   #readNow(): Uint8Array | undefined {
-    this.#check()
+    this.#throwIfStopped()
     const { session } = this.#request
     const { native } = session
     if (native.readNow === undefined) return undefined
@@ -225,7 +231,7 @@ export class Cursor<T> implements WaitingRead {
   #accept({ count, last, head }: DecodedBatch<T>): void {
     this.#head = head
     this.#left = last ? 0 : this.#left - count
-    if (this.#left > 0) this.#readAhead()
+    if (this.#left > 0) this.#prefetch()
     else this.#endNative()
     this.#delivered = 0
     this.#part = 0
@@ -251,10 +257,10 @@ export class Cursor<T> implements WaitingRead {
     return this.#shared?.during?.(step) ?? step()
   }
 
-  #readAhead(): void {
-    this.#ahead = this.#native && this.#next(this.#native)
-    // An error reaches the next pull. Without one it must not count as an unhandled rejection.
-    this.#ahead?.then(undefined, () => {})
+  #prefetch(): void {
+    this.#prefetched = this.#native && this.#next(this.#native)
+    // The next pull reports a failed prefetch. If there is no next pull, that must not be an unhandled rejection.
+    this.#prefetched?.then(undefined, () => {})
   }
 
   /** Continues a native read that was already started for this request. */
@@ -263,10 +269,10 @@ export class Cursor<T> implements WaitingRead {
     return this
   }
 
-  /** Starts from a batch that arrived with another response. `rest` reads the remainder, unless that batch is the last. */
+  /** Starts with a batch that the caller already has. `rest` reads the remainder, unless that batch is the last. */
   beginWith(batch: DecodedBatch<T>, rest?: EngineRead): this {
     this.#native = rest
-    // The read has begun, so it must not begin again after an error.
+    // Setting the source marks the read as begun, so that `#callEngine()` does not restart it after an error.
     this.#source = this.#request.session.source
     this.#accept(batch)
     if (batch.count > 0) this.#batch = batch
@@ -274,13 +280,13 @@ export class Cursor<T> implements WaitingRead {
   }
 
   count(): Promise<number> {
-    if (this.#limit === 0) return this.#nothing(0)
+    if (this.#limit === 0) return this.#endWith(0)
     if (this.#request.select !== undefined) return this.#countSelected()
     if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.count())
     try {
       const count = this.#countNow()
       if (Number.isNaN(count))
-        return this.#askOnce((native) => this.#inTurn((isCold) => native.count(isCold)))
+        return this.#callEngineOnce((native) => this.#inTurn((isCold) => native.count(isCold)))
       this.cancel()
       return Promise.resolve(count)
     } catch (error) {
@@ -290,7 +296,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #countNow(): number {
-    this.#check()
+    this.#throwIfStopped()
     try {
       return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
     } catch (error) {
@@ -300,7 +306,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   explain(): Promise<string> {
-    return this.#askOnce((native) => this.#inTurn(() => native.explain()))
+    return this.#callEngineOnce((native) => this.#inTurn(() => native.explain()))
   }
 
   /** The head that bounds this read, known when a pull has resolved; -1 if the log is empty. */
@@ -313,7 +319,9 @@ export class Cursor<T> implements WaitingRead {
     return this.#ended || (this.#left <= 0 && this.#batch === undefined)
   }
 
-  /** Ends the read. A pending pull resolves with undefined. Events that were delivered can still look up their links. */
+  /**
+   * Ends the read. A pending pull resolves with undefined. Events that were delivered can still look up their links.
+   */
   cancel(): void {
     this.#end(undefined)
   }
@@ -322,30 +330,30 @@ export class Cursor<T> implements WaitingRead {
     if (this.#ended) return
     this.#ended = true
     this.#traced?.end(error)
-    this.#ahead = undefined
+    this.#prefetched = undefined
     this.#batch = undefined
     this.#endNative()
     this.#stopWaiting()?.()
   }
 
-  /** Ends the read, and rejects the call that waits. */
+  /** Ends the read, and rejects the pending call, if there is one. */
   fail(error: unknown): void {
     const waiter = this.#stopWaiting()
     this.#end(error)
     if (waiter !== undefined) rejectTraced(waiter, error)
   }
 
-  #askOnce<R>(call: (native: EngineRead) => Promise<R>): Promise<R> {
-    return this.#ask(call, (value) => {
+  #callEngineOnce<R>(call: (native: EngineRead) => Promise<R>): Promise<R> {
+    return this.#callEngine(call, (value) => {
       this.cancel()
       return value
     })
   }
 
   /** Ends a read that has nothing to return. */
-  #nothing<R>(value: R): Promise<R> {
+  #endWith<R>(value: R): Promise<R> {
     try {
-      this.#check()
+      this.#throwIfStopped()
     } catch (error) {
       this.#end(error)
       return Promise.reject(error)
@@ -354,7 +362,7 @@ export class Cursor<T> implements WaitingRead {
     return Promise.resolve(value)
   }
 
-  #check(): void {
+  #throwIfStopped(): void {
     const { session, signal } = this.#request
     if (session.closed) throw closed()
     if (signal?.aborted) throw signal.reason
@@ -366,7 +374,7 @@ export class Cursor<T> implements WaitingRead {
   }
 
   #begin(): EngineRead {
-    this.#check()
+    this.#throwIfStopped()
     this.#shared ??= this.#request.session.source
     try {
       this.#native ??= this.#request.session.native.read(this.#spec())
@@ -376,8 +384,8 @@ export class Cursor<T> implements WaitingRead {
     return this.#native
   }
 
-  /** Waits for a call of the engine's read. */
-  #ask<V, R>(
+  /** Starts the engine's read if necessary, calls one of its methods, and waits for the result. */
+  #callEngine<V, R>(
     call: (native: EngineRead) => Promise<V>,
     map: (value: V) => R | Promise<R>,
   ): Promise<R> {
@@ -385,7 +393,7 @@ export class Cursor<T> implements WaitingRead {
       const isFirstOnNode =
         this.#request.session.catchUp !== undefined && this.#source === undefined
       const first = call(this.#begin())
-      return isFirstOnNode ? first.catch((error) => this.#askAgain(call, error)) : first
+      return isFirstOnNode ? first.catch((error) => this.#retryAfterCatchUp(call, error)) : first
     }, map)
   }
 
@@ -419,7 +427,10 @@ export class Cursor<T> implements WaitingRead {
   }
 
   /** If the read failed on a position that came from another node, waits for this node to catch up and restarts it. */
-  async #askAgain<V>(call: (native: EngineRead) => Promise<V>, error: unknown): Promise<V> {
+  async #retryAfterCatchUp<V>(
+    call: (native: EngineRead) => Promise<V>,
+    error: unknown,
+  ): Promise<V> {
     const { session } = this.#request
     if (!isAheadOfNode(session, error)) throw error
     await session.catchUp?.()
@@ -438,7 +449,9 @@ export class Cursor<T> implements WaitingRead {
   }
 }
 
-/** Returns the source for a read's events. Once any of them needs its previous link, later batches include these links. */
+/**
+ * Returns the source for a read's events. Once any of them needs its previous link, later batches include these links.
+ */
 function sourceOf(source: BatchSource, native: EngineRead | undefined): BatchSource {
   if (native === undefined) return source
   return {
@@ -469,7 +482,7 @@ class BatchIterator<T> implements AsyncIterableIterator<readonly T[], undefined>
     return this
   }
 
-  // Calls may overlap, but calls of the cursor must not. So each waits for the one before it.
+  // Calls of `next()` may overlap, but the cursor's must not, so each call waits for the previous one.
   next(): Promise<Result<readonly T[]>> {
     const pull = () => this.#cursor.pull().then(toResult<T>)
     const result = this.#last === undefined ? pull() : this.#last.then(pull, pull)

@@ -7,7 +7,7 @@ import { syncResult } from '../../base/validate/options.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { RecordedEvent, Reducer } from '../../types/index.js'
 
-/** Applies items to a state, and returns the next one. */
+/** Applies items to a state, and returns the new state. */
 export function applyAll<S, T>(state: S, items: readonly T[], apply: Reducer<S, T>): S {
   let last = state
   let nth = 0
@@ -42,7 +42,7 @@ function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): v
   )
 }
 
-/** Applies all items of a read to a state, and returns the last one. */
+/** Applies all items of a read to a state, and returns the final state. */
 export async function reduceBatches<S, T>(
   batches: AsyncIterable<readonly T[]>,
   apply: Reducer<S, T>,

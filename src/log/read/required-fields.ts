@@ -1,5 +1,6 @@
-// Finds events that lack a field which the schema of their fact requires, as those of another release may. Payloads are
-// decoded lazily, so the check is attached to an event, and runs when its payload is first read.
+// Detects events that lack a field that their fact's schema requires, such as events that another release of the
+// program wrote. Payloads are decoded lazily, so the check is attached to an event, and runs when its payload is first
+// read.
 
 import { hasCode, missingField, type TetralogError } from '../../base/errors.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
@@ -11,7 +12,7 @@ export class RequiredFields {
   /** Whether a missing field is an error. Otherwise it causes a warning. */
   readonly fails: boolean
   readonly check = new PayloadCheck((event, payload) => this.#examine(event, payload))
-  /** Each search is compiled at its first use. It is null for a fact that requires nothing. */
+  /** The search for missing fields, by fact. It is undefined until its first use, and null if nothing is required. */
   readonly #searches = new Map<string, MemberSearch | null | undefined>()
   readonly #schemaOf: (fact: string) => JsonSchema | undefined
 
@@ -31,8 +32,9 @@ export class RequiredFields {
   }
 
   /**
-   * Prepares an event for code with side effects, which must not begin if it cannot finish, or take the error for a
-   * failure of its own work. So this throws ERR_MISSING_FIELD now, and the event keeps the decoded payload.
+   * Checks an event before it is passed to code with side effects, and throws ERR_MISSING_FIELD immediately. A lazy
+   * check could interrupt that code halfway, or be mistaken for a failure of its own work. The event caches the decoded
+   * payload.
    */
   admit(event: RecordedEvent): void {
     checkOnRead(event, this.check)

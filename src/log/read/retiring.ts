@@ -18,8 +18,8 @@ export interface FileHolder {
 type Holders = readonly Weak<FileHolder>[]
 
 /**
- * The pause before each attempt at a collection. The later ones outlast a read that waits for a slow bucket. If the last
- * attempt fails, the program is evidently holding events.
+ * The delay before each attempt to provoke a garbage collection. The later delays outlast a read that waits for a slow
+ * bucket. If the source survives the last attempt, the program must be holding events.
  */
 const PAUSES_MS = [0, 500, 2000, 8000, 8000, 16_000, 32_000, 64_000]
 
@@ -38,7 +38,10 @@ export async function retire(source: SharedSource, holders: Holders): Promise<vo
   void collect(holders, tracker)
 }
 
-/** This must not refer to the source, or the source would survive every collection that starts while this function runs. */
+/**
+ * Provokes garbage collections until the source is collected. This function must not refer to the source, or it would
+ * keep the source alive itself.
+ */
 async function collect(holders: Holders, tracker: { isCollected: boolean }): Promise<void> {
   let left = holders
   for (const ms of PAUSES_MS) {
@@ -52,7 +55,7 @@ async function collect(holders: Holders, tracker: { isCollected: boolean }): Pro
   }
 }
 
-/** Returns the holders that are not done yet. */
+/** Asks each holder to detach its events, and returns the holders that must be asked again. */
 async function detachEvents(holders: Holders): Promise<Holders> {
   const left: Weak<FileHolder>[] = []
   for (const weak of holders) if ((await weak.deref()?.detachEvents()) === false) left.push(weak)

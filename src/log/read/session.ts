@@ -28,7 +28,7 @@ const CHECK_FILES_MS = 2000
 /** A session also checks after this many reads. The check costs as much as a short read. */
 const CHECK_FILES_READS = 16
 
-/** The size of the buffer for inline results. The engine packs at most half of this without waiting. */
+/** The size of the buffer for inline results. An inline read fills at most half of it. */
 export const ANSWER_BYTES = 128 << 10
 
 const doNothing = (): void => {}
@@ -44,14 +44,17 @@ export class Session {
   catchUp: (() => Promise<void>) | undefined
   /** Set if the store encrypts. */
   keys: DataKeys | undefined
-  /** Set with the store's context. */
+  /** The declarations of personal data. They are set when the store's context is created. */
   declarations: KnownDeclarations | undefined
   /** Set if the program has given the store schemas. */
   requiredFields: RequiredFields | undefined
-  /** Whether a subscription that misses events may still warn. Only one does, because a server's clients open many. */
+  /**
+   * Whether a subscription may still warn of missed events. A store warns only once, because a server's clients open
+   * many subscriptions.
+   */
   warnsOfMissed = true
   readonly health = new Health()
-  /** Limits its reads on the thread pool. A client has none, because its server does that. */
+  /** Limits the store's reads on the thread pool. It is undefined in a client, whose server limits them. */
   readonly turns: ReadTurns | undefined
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
@@ -61,7 +64,7 @@ export class Session {
   readonly #waiting = new Set<WaitingRead>()
   #closed = false
   #source: SharedSource | undefined
-  /** Makes checkpoints, also after the store is closed. */
+  /** Looks up the links from which checkpoints are made, and works even after the store is closed. */
   #linkSource: NativeSource | undefined
   readonly #holders = new Set<Weak<FileHolder>>()
   readonly #timer: NodeJS.Timeout | undefined
@@ -92,8 +95,8 @@ export class Session {
   }
 
   /**
-   * Polls, because another thread or process may compact the store. The timer keeps neither the session nor the process
-   * alive.
+   * Polls for replaced files, because another thread or process may compact the store. The timer keeps neither the
+   * session nor the process alive.
    */
   static #checkFilesRegularly(weak: Weak<Session>): NodeJS.Timeout {
     const timer = setInterval(() => {
@@ -105,7 +108,7 @@ export class Session {
   }
 
   async #releaseReplaced(): Promise<void> {
-    // The next read reports what has gone wrong.
+    // An error is ignored here, because the next read reports it.
     await this.#addon?.releaseReplaced()?.catch(() => {})
     for (const weak of this.#holders) if (weak.deref() === undefined) this.#holders.delete(weak)
     this.renewSource()
@@ -116,7 +119,7 @@ export class Session {
     return this.declarations?.personal
   }
 
-  /** Whether the engine is a server's. */
+  /** Whether the engine is reached over RPC. */
   get isRemote(): boolean {
     return this.#addon === undefined
   }
@@ -130,7 +133,7 @@ export class Session {
     return this.upcast !== undefined
   }
 
-  /** Whether the store is known, without waiting, to have had no deletion or undeletion since this epoch. */
+  /** Whether the cached deletion epoch equals this one, which means that no deletion or undeletion is known since. */
   isAtEpoch(deletionEpoch: number): boolean {
     return this.native.deletionEpoch === deletionEpoch
   }
@@ -141,8 +144,8 @@ export class Session {
   }
 
   /**
-   * Returns a function that throws ERR_CHECKPOINT_DIVERGED if the log has been replaced since this call, as by a restore. Work of
-   * several steps calls it between them, so that it does not mix two histories.
+   * Returns a function that throws ERR_CHECKPOINT_DIVERGED if the log has been replaced since this call, for example by
+   * a restore. An operation with several steps calls it between them, so that it does not mix events of two logs.
    */
   pinLog(): () => void {
     return this.#native.pinLog?.() ?? doNothing
@@ -223,7 +226,7 @@ export class Session {
     if (++this.#reads % CHECK_FILES_READS === 0) this.renewSource()
   }
 
-  /** Reads of single events that are answered at once. Throws ERR_CLOSED after close(). */
+  /** The synchronous reader of single events. Throws ERR_CLOSED after close(). */
   get points(): PointReads {
     this.#countRead()
     this.#points ??= new PointReads(this.addon.handle, this.source)
@@ -261,6 +264,7 @@ export class Session {
     return bytes
   }
 
+  /** Registers a pending read, so that close() can fail it. `done()` unregisters it. */
   wait(read: WaitingRead): void {
     this.#waiting.add(read)
   }
@@ -269,7 +273,7 @@ export class Session {
     this.#waiting.delete(read)
   }
 
-  /** Ends the reads that wait, refuses later ones, and returns the handle, which the caller closes. */
+  /** Fails the waiting reads and refuses later ones. Returns the engine, which the caller must close. */
   close(): Engine {
     this.#closed = true
     clearInterval(this.#timer)

@@ -44,12 +44,12 @@ export class SharedSource implements BatchSource {
     }
   }
 
-  /** Whether it keeps files that a compaction has replaced. */
+  /** Whether this source keeps files open that a compaction has replaced. */
   get isOutdated(): boolean {
     return this.#native.isOutdated
   }
 
-  /** Marks the source as replaced. It then need not keep the files that later compactions create and replace. */
+  /** Marks the source as replaced. From then on it keeps newly created files open only while a read is using it. */
   retire(): void {
     this.#isRetired = true
     if (this.#steps === 0) this.#native.setReading(false)

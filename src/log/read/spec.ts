@@ -15,8 +15,8 @@ const LINK_BYTES = 8
 const packer = new Packer()
 
 /**
- * Encodes an `asOf` time. An integer covers its whole millisecond. A fraction is the middle of the last included
- * microsecond.
+ * Encodes an `asOf` time in milliseconds. An integer includes that whole millisecond. A more precise time is encoded as
+ * a fraction, which lies in the middle of the last microsecond to include.
  */
 function lastMsOf(date: Date): number {
   if (date.getTime() < 0) return -1
@@ -61,7 +61,7 @@ export const isAsOfTime = (spec: Uint8Array): boolean =>
 export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
 
-/** Returns the value by which an interrupted read can be resumed, or undefined if it cannot be. */
+/** Returns the kind of value after which an interrupted read can resume, or undefined if it cannot be resumed. */
 export function orderOf(spec: Uint8Array): 'position' | 'version' | 'checkpoint' | undefined {
   if (isFollowing(spec)) return 'checkpoint'
   if (spec[SPEC.kind] === SPEC_KIND.stream) return 'version'

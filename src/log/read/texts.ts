@@ -1,6 +1,6 @@
 // Caches the strings that events share, such as entity names and facts, so that each is rarely decoded more than once.
 
-/** Number of sets in the cache, a power of two. Each has two strings. */
+/** The number of sets in the cache, a power of two. Each set holds two strings. */
 const SETS = 1 << 15
 /** The longest string that is kept. Longer ones are looked up each time, so the cache stays below 16 MiB. */
 const LONGEST = 128
@@ -15,8 +15,8 @@ export interface Texts {
  * string for the life of the process, but a string may have several references.
  */
 export class TextCache implements Texts {
-  // Reference and serial number of a set's first string, then of its second, so that a look-up touches one line of the
-  // processor's cache. No string is at offset 0, so 0 means an empty slot.
+  // Each set has four adjacent numbers: the reference and serial number of its first string, then of its second. So a
+  // look-up touches only one CPU cache line. No string is at offset 0, so 0 means an empty slot.
   readonly #keys = new Uint32Array(SETS * 4)
   readonly #texts: string[] = new Array(SETS * 2).fill('')
 

@@ -1,4 +1,4 @@
-// The arguments of `upTo()`, which are the same for projections and consumers.
+// Implements the part of `upTo()` that projections and consumers share: its arguments and its abort signal.
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -6,7 +6,10 @@ import { integer, optionalSignal, readFields } from '../../base/validate/options
 import type { Session } from './session.js'
 import { readHead } from './single-events.js'
 
-/** Returns undefined for the head. A command that appended nothing may have decided on any stored event. */
+/**
+ * Returns the position to wait for, or undefined for the head. A command that appended nothing also means the head,
+ * because its decision may depend on any stored event.
+ */
 function positionOf(target: unknown): number | undefined {
   if (target === undefined) return undefined
   if (!isRecord(target)) return integer(target, 'position', -1, Number.MAX_SAFE_INTEGER)
@@ -21,7 +24,10 @@ function positionOf(target: unknown): number | undefined {
 const isOptions = (value: unknown): boolean =>
   isRecord(value) && Object.keys(value).join() === 'signal'
 
-/** Validates the arguments, and calls `reach`. An abort rejects at once, so `reach` needs the signal only to clean up. */
+/**
+ * Validates the arguments, and calls `reach` to wait for the position. An abort rejects immediately, so `reach` needs
+ * the signal only to clean up.
+ */
 export async function waitUpTo<T>(
   session: Session,
   target: unknown,

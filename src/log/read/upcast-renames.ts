@@ -1,5 +1,5 @@
-// Filters see the stored payload, so a filter on a field that `upcast` renames misses the older events. The first such
-// filter starts a look at the fact's oldest event, in the background.
+// Warns of filters on a field that `upcast` has renamed. Filters see the stored payload, so they miss the older events.
+// The first filter on each fact and field starts a background check of that fact's oldest event.
 
 import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../base/describe.js'
@@ -26,7 +26,7 @@ export function upcastRenameCheck(
           if (typeof fact !== 'string' || checked.get(fact)?.has(field) || left === 0) continue
           left--
           checked.set(fact, (checked.get(fact) ?? new Set<string>()).add(field))
-          // An unreadable event is reported to those who read it.
+          // If the event is unreadable, the program's own reads report that.
           check(session.deref(), fact, field, filters).catch(() => {})
         }
       }
@@ -40,7 +40,7 @@ async function check(
   field: string,
   filters: readonly CheckedFilter[],
 ): Promise<void> {
-  // The caller may be in the middle of packing an append or a query.
+  // Yield first, because the caller may be packing an append or a query, and the buffer for specs is shared.
   await undefined
   if (session === undefined) return
   const oldest = await new LogQuery(session, [{ fact: [fact] }], { decrypt: false }).first()
@@ -50,7 +50,8 @@ async function check(
   // A field that merely gets a default has no former name, and a filter on it may well be right.
   const upcast: Record<string, unknown> = Object(oldest.payload)
   const value = upcast[field]
-  // A common default may equal another field by chance, so that field must also be gone.
+  // A common default, such as 0 or true, may equal a stored field by chance. Then that field counts as the former name
+  // only if `upcast` has removed it.
   const isDistinctive = Boolean(value) && value !== true && value !== 1
   const former = Object.keys(stored).filter(
     (name) =>

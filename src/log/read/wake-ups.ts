@@ -5,13 +5,13 @@ import { FOREVER_MS } from '../../base/loop/alive.js'
 import { clearInterval, setInterval, setTimeout } from '../../base/platform.js'
 import type { EngineRead, NativeStore } from '../../native/binding.js'
 
-/** A follower that waits. */
+/** A follower that is waiting for new events. */
 export interface Waiter {
-  /** Its id, from `newId()`. */
+  /** The follower's id, from `newId()`. */
   readonly id: number
-  /** It has no undelivered matches up to this position. */
+  /** The follower has no undelivered matches up to this position. */
   readonly position: number
-  /** Once the log reaches this position, it is woken even without a match, so that it can report progress. */
+  /** Once the log reaches this position, the follower is woken even without a match, so that it can report progress. */
   readonly notifyAt: number
   /** Whether that wake-up must be immediate, rather than within IDLE_MS. */
   readonly isUrgent: boolean
@@ -30,16 +30,18 @@ export interface WakeUps {
    * Registers a follower to wait for the events that a spec describes. Returns the position up to which nothing
    * matches. Returns NaN, without registering it, if the follower has to read first.
    */
-  wait(one: Waiter, spec: Uint8Array): number
+  wait(waiter: Waiter, spec: Uint8Array): number
   /** Ends a follower's wait without waking it. */
-  stop(one: Waiter): void
+  stop(waiter: Waiter): void
   /** Keeps the process alive on behalf of one waiting follower, until `release()`. */
   keepProcessAlive(): void
   release(): void
   /** Reports that events may have been published. `isElsewhere` means that another process or thread published them. */
   notify(isElsewhere: boolean): void
-  /** Wakes a waiting follower if its position has reached `notifyAt`: immediately if it is urgent, and otherwise soon. */
-  updatePosition(one: Waiter): void
+  /**
+   * Wakes a waiting follower if its position has reached `notifyAt`: immediately if it is urgent, and otherwise soon.
+   */
+  updatePosition(waiter: Waiter): void
 }
 
 /**
@@ -55,8 +57,8 @@ export class AddonWakeUps implements WakeUps {
   #lastId = 0
   /** The number of waiting followers that keep the process alive. */
   #alive = 0
-  // Node.js holds its timers, so this keeps waiting followers from being collected even if the program has no reference
-  // to them.
+  // Node.js keeps a reference to each timer, so this one prevents waiting followers from being garbage-collected even
+  // if the program has no reference to them.
   #timer: NodeJS.Timeout | undefined
   #upTo = -1
   /** The lowest `notifyAt` of the waiting followers. */
@@ -83,15 +85,15 @@ export class AddonWakeUps implements WakeUps {
     return this.#upTo
   }
 
-  wait(one: Waiter, spec: Uint8Array): number {
-    const upTo = this.#native.waitForEvents(one.id, spec)
+  wait(waiter: Waiter, spec: Uint8Array): number {
+    const upTo = this.#native.waitForEvents(waiter.id, spec)
     if (Number.isNaN(upTo)) return upTo
     if (this.#waiting.size === 0) {
       this.#upTo = upTo
       this.#timer = setInterval(() => this.#watch(), FOREVER_MS).unref()
     }
-    this.#waiting.set(one.id, one)
-    this.#notifyAt = Math.min(this.#notifyAt, one.notifyAt)
+    this.#waiting.set(waiter.id, waiter)
+    this.#notifyAt = Math.min(this.#notifyAt, waiter.notifyAt)
     this.#watch()
     return upTo
   }
@@ -139,27 +141,27 @@ export class AddonWakeUps implements WakeUps {
     this.#upTo = upTo
     for (const id of ids) this.#remove(id)?.wake(before, true)
     if (upTo >= this.#notifyAt) {
-      for (const one of this.#urgent) this.#wakeIfDue(one)
+      for (const waiter of this.#urgent) this.#wakeIfDue(waiter)
       this.#wakeSoon()
     }
     this.#watch()
   }
 
-  updatePosition(one: Waiter): void {
-    if (one.isUrgent) {
-      this.#urgent.add(one)
-      this.#wakeIfDue(one)
+  updatePosition(waiter: Waiter): void {
+    if (waiter.isUrgent) {
+      this.#urgent.add(waiter)
+      this.#wakeIfDue(waiter)
     } else {
-      this.#urgent.delete(one)
-      if (one.position >= one.notifyAt) this.#wakeSoon()
+      this.#urgent.delete(waiter)
+      if (waiter.position >= waiter.notifyAt) this.#wakeSoon()
     }
   }
 
-  #wakeIfDue(one: Waiter): void {
-    const { position } = one
-    if (position < one.notifyAt || !this.#waiting.has(one.id)) return
-    this.stop(one)
-    one.wake(position, false)
+  #wakeIfDue(waiter: Waiter): void {
+    const { position } = waiter
+    if (position < waiter.notifyAt || !this.#waiting.has(waiter.id)) return
+    this.stop(waiter)
+    waiter.wake(position, false)
   }
 
   #wakeSoon(): void {
@@ -168,21 +170,21 @@ export class AddonWakeUps implements WakeUps {
     setTimeout(() => {
       this.#isWakingSoon = false
       this.#notifyAt = Number.POSITIVE_INFINITY
-      for (const one of [...this.#waiting.values()]) {
-        this.#wakeIfDue(one)
-        if (this.#waiting.has(one.id)) this.#notifyAt = Math.min(this.#notifyAt, one.notifyAt)
+      for (const waiter of [...this.#waiting.values()]) {
+        this.#wakeIfDue(waiter)
+        if (this.#waiting.has(waiter.id)) this.#notifyAt = Math.min(this.#notifyAt, waiter.notifyAt)
       }
     }, IDLE_MS).unref()
   }
 
   #remove(id: number): Waiter | undefined {
-    const one = this.#waiting.get(id)
+    const waiter = this.#waiting.get(id)
     this.#waiting.delete(id)
     if (this.#waiting.size === 0) {
       clearInterval(this.#timer)
       this.#timer = undefined
     }
-    return one
+    return waiter
   }
 
   /** Watches for other processes' writes while any follower waits. */

@@ -56,7 +56,7 @@ export const checkWindow = {
 /** Returns a copy of a valid date. */
 export function checkDate(value: unknown, argument: string): Date {
   if (!isDateValue(value)) throw invalidArgument(argument, `must be a Date, not ${describe(value)}`)
-  // Only the package makes these, and it never changes one.
+  // A `PreciseDate` needs no copy, because only the package creates them, and it never modifies them.
   if (value instanceof PreciseDate) return value
   const copy = new Date(value)
   if (Number.isNaN(copy.getTime())) throw invalidArgument(argument, 'is an invalid Date')

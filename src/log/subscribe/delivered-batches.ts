@@ -18,8 +18,8 @@ const MAX_DETACHED = 8
 const MIN_PRUNE_SIZE = 64
 
 /**
- * The source of one batch. It avoids referring to the batch where it can, because anything reachable from a `WeakRef`
- * survives until a full collection.
+ * The source of one delivered batch. It refers to the batch's bytes only if it must, because anything reachable from a
+ * `WeakRef` survives until a full garbage collection.
  */
 class DetachableSource implements BatchSource {
   readonly texts: Texts
@@ -27,7 +27,7 @@ class DetachableSource implements BatchSource {
   copies: ReadonlyMap<number, EventBatch> | undefined
   #source: BatchSource | undefined
   readonly #positions: Iterable<number>
-  /** The packed batch, if reading its events again might need the bucket. */
+  /** The packed batch. It is kept only if reading its events again might need the bucket. */
   #bytes: Uint8Array | undefined
 
   constructor(source: BatchSource, positions: Iterable<number>, bytes: Uint8Array | undefined) {
@@ -38,7 +38,7 @@ class DetachableSource implements BatchSource {
     this.#bytes = bytes
   }
 
-  /** A batch asks for these only while there are no copies. */
+  /** A batch calls this method and the next two only until `copies` is set, so `#source` is still defined. */
   text(position: number, serial: number, reference: number): string {
     return (this.#source as BatchSource).text(position, serial, reference)
   }
@@ -88,15 +88,15 @@ export class DeliveredBatches {
     return own
   }
 
-  /** Notes that the files of all batches so far were replaced. */
+  /** Marks all batches so far as outdated, because a compaction has replaced their files. */
   outdate(): void {
     this.#outdated = this.#outdated.concat(this.#current)
     this.#current = []
   }
 
   /**
-   * Detaches the outdated batches. Resolves with false if one could not be copied yet, or if too many are left, which a
-   * garbage collection may change.
+   * Detaches the outdated batches. Resolves with false if it should be retried: either a batch could not be copied, or
+   * too many batches are alive, which a garbage collection may change.
    */
   async detach(): Promise<boolean> {
     this.#outdated = alive(this.#outdated)

@@ -29,17 +29,17 @@ export interface InclusiveStart {
   readonly from: number
 }
 
-/** Where to begin: after a position (-1 is the start) or a checkpoint, or with an event. */
+/** Where to begin: after a position (-1 is the start of the log), after a checkpoint, or at a position. */
 export type FollowStart = number | Checkpoint | InclusiveStart
 
 export interface FollowedBatch<E extends EventType> {
-  /** The next events. Empty if the position moved and nothing matched, and when the end is first reached. */
+  /** The next events. Empty if the position has advanced without a match, or when the follower first catches up. */
   readonly events: readonly RecordedEvent<E>[]
   /** Every match up to this position is in this batch or an earlier one. */
   readonly upTo: number
   /** That position as a checkpoint, if the batch was self-contained. */
   readonly checkpoint?: Checkpoint | undefined
-  /** Whether nothing more was waiting when this batch was read. */
+  /** Whether this batch reached the end of the log when it was read. */
   readonly live: boolean
 }
 
@@ -68,9 +68,9 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
  */
 export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly id: number
-  /** They are replaced when a field of personal data gets another name. */
+  /** The filters are replaced when a declaration of personal data renames a field. */
   filters: readonly CheckedFilter[]
-  /** The events that it never returns, because retention rules had hidden them. */
+  /** Counts the matching events that the follower skips, because retention rules had hidden them. */
   readonly missed = new MissedEvents()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
@@ -89,7 +89,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
    */
   #nextCheckpoint: number | Checkpoint | undefined
   #cursor: Cursor<RecordedEvent<E>> | undefined
-  /** The parts of the batch that the cursor yields, and the number of those that were yielded. */
+  /** The parts of the cursor's current batch. `#delivered` counts those that were returned. */
   #parts: readonly BatchPart[] = []
   #delivered = 0
   #gaps: readonly Gap[] = []
@@ -99,16 +99,16 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   #mustRelease = false
   readonly #removeHolder: () => void
   readonly #stopWatching: (() => void) | undefined
-  /** Set once a declaration of personal data has made the filters miss events. */
-  #outdated: unknown
-  /** Set from a change of the filters until the read or wait that used the earlier ones has been given up. */
-  #isRenamed = false
+  /** The error that `next()` throws once a new declaration of personal data would make the filters miss events. */
+  #filterError: unknown
+  /** True after the filters were replaced, until `#restart()` has discarded the read that used the old filters. */
+  #filtersChanged = false
   #isLive = false
   #isClosed = false
   #keepsAlive = true
   #notifyAt = -1
   #isUrgent = false
-  /** Ends the wait. */
+  /** Resolves the promise of `#wait()`. It is set only while the follower is waiting. */
   #endWait: ((hasEvents: boolean) => void) | undefined
 
   constructor(
@@ -128,11 +128,11 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       filters,
       (renamed) => {
         this.filters = renamed
-        this.#isRenamed = true
+        this.#filtersChanged = true
         this.#stopWaiting()
       },
       (error) => {
-        this.#outdated = error
+        this.#filterError = error
         this.#stopWaiting()
       },
     )
@@ -165,7 +165,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     return this.#endWait === undefined ? position : Math.max(position, this.#session.wakeUps.upTo)
   }
 
-  /** Whether the store receives what others write. */
+  /** Whether the store is receiving other writers' events. */
   get isConnected(): boolean {
     return this.#session.health.problem === undefined
   }
@@ -203,12 +203,12 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.#starting = undefined
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
-        if (this.#outdated !== undefined) throw this.#outdated
+        if (this.#filterError !== undefined) throw this.#filterError
         if (this.#session.personal?.hasUnchecked(this.filters)) {
           await wait(RETRY_MS)
           continue
         }
-        if (this.#isRenamed) this.#restart()
+        if (this.#filtersChanged) this.#restart()
         this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
         this.#nextCheckpoint = undefined
         this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
@@ -216,7 +216,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         const batch = hasEvents
           ? await this.#read()
           : { events: [], upTo: this.position, live: true }
-        if (batch === undefined || this.isStopped || this.#outdated !== undefined) continue
+        if (batch === undefined || this.isStopped || this.#filterError !== undefined) continue
         if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#notifyAt) return batch
       }
       return undefined
@@ -227,9 +227,9 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     }
   }
 
-  /** Continues from the same position with the present filters. */
+  /** Discards the current read, so that the next one starts from the same position with the new filters. */
   #restart(): void {
-    this.#isRenamed = false
+    this.#filtersChanged = false
     this.#select = selectionOf<E>(this.#session, this.filters)
     this.#endCursor()
     this.#isLive = false
@@ -256,7 +256,9 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#session.health.resume(this)
   }
 
-  /** Releases replaced files, because a follower may be idle for days. The rest of its current batch will be read again. */
+  /**
+   * Releases replaced files, because a follower may be idle for days. The rest of its current batch will be read again.
+   */
   releaseFiles(): void {
     this.#mustRelease = this.#isReading
     if (this.#isReading) return
@@ -276,7 +278,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     const { wakeUps } = this.#session
     const upTo = wakeUps.wait(this, this.#request.spec(undefined))
     if (Number.isNaN(upTo)) return Promise.resolve(true)
-    this.#passTo(upTo)
+    this.#advanceTo(upTo)
     return new Promise((resolve) => {
       this.#endWait = resolve
       if (this.#keepsAlive) wakeUps.keepProcessAlive()
@@ -286,12 +288,12 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     })
   }
 
-  #passTo(position: number): void {
+  #advanceTo(position: number): void {
     if (position > positionOf(this.#checkpoint)) this.#checkpoint = position
   }
 
   wake(upTo: number, hasEvents: boolean, read?: EngineRead): void {
-    this.#passTo(upTo)
+    this.#advanceTo(upTo)
     if (read !== undefined) this.#cursor = new Cursor(this.#request).adopt(read)
     const endWait = this.#endWait
     if (endWait === undefined) return
@@ -327,8 +329,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     } catch (error) {
       if (!isBucketUnavailable(error) && !(isVaultError(error) && isWriterUnavailable(error)))
         throw error
-      // A follower survives an outage of the bucket or the vault, just as it survives an outage of its server. The vault's
-      // connection reports its own outages.
+      // A follower retries during an outage of the bucket or the vault, as it does during an outage of its server. Only
+      // the bucket's outage is reported here, because the vault's connection reports its own.
       if (isBucketUnavailable(error) && !this.isStopped) this.#session.health.stall(this, error)
       this.#endCursor()
       this.#isLive = false
@@ -338,7 +340,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.#isReading = false
     }
     this.#session.health.resume(this)
-    if (this.isStopped || this.#isRenamed) return undefined
+    if (this.isStopped || this.#filtersChanged) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#delivered++] ?? {}
     this.#nextCheckpoint = (this.#session.isRemote && checkpoint) || upTo

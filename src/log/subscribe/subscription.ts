@@ -28,7 +28,9 @@ type Result<T> = IteratorResult<T, undefined>
 
 const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
 
-/** A loop over batches receives an empty batch after this many non-matching events, so that it can save its position. */
+/**
+ * A loop over batches receives an empty batch after this many non-matching events, so that it can save its position.
+ */
 const IDLE_EVENTS = 4096
 
 export function subscribe<E extends EventType>(
@@ -61,16 +63,16 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   #before: Checkpoint | undefined
   readonly #session: Session
   /**
-   * How many events it may miss without a warning. That is undefined until a subscription from the start of the log has
-   * caught up, and unlimited once the program has read `missed`.
+   * The number of missed events that causes no warning. A subscription from the start of the log is expected to miss
+   * expired events, so this is undefined until it has caught up. It is infinite once the program has read `missed`.
    */
-  #mayMiss: number | undefined
+  #toleratedMisses: number | undefined
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
   /** The current batch, and the number of its events that were delivered. */
   #batch: FollowedBatch<E> = { events: [], upTo: -1, live: false }
   #delivered = 0
-  /** Whether the loop has caught up, which means that it asked for more after the last stored event. */
+  /** Whether the program's loop has caught up, which means that it has asked for more after the last stored event. */
   #isLive = false
   #filling: Promise<boolean> | undefined
   readonly #publishEnd: ((error?: unknown) => void) | undefined
@@ -87,7 +89,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     this.#checkpointAt = session.checkpoints()
     this.#before = typeof start === 'string' ? start : undefined
     this.#session = session
-    this.#mayMiss = start === -1 || start === '' ? undefined : 0
+    this.#toleratedMisses = start === -1 || start === '' ? undefined : 0
     this.caughtUp = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
@@ -126,7 +128,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
-    // A loop over events may have left a part of a batch, or taken all of the next one.
+    // A concurrent loop over single events may have consumed part of this batch, or all of the next one.
     while (this.#isDelivered() || this.#follower.isStopped) {
       if (!(await this.#fill(this.#idleEvents))) return END
       if (this.#batch.events.length === 0) break
@@ -177,8 +179,8 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   #warnOfMissed(position: number): void {
     if (!this.#session.warnsOfMissed) return
     const missed = this.#follower.missed.upTo(position)
-    if (this.#isLive) this.#mayMiss ??= missed
-    if (missed <= (this.#mayMiss ?? missed)) return
+    if (this.#isLive) this.#toleratedMisses ??= missed
+    if (missed <= (this.#toleratedMisses ?? missed)) return
     this.#session.warnsOfMissed = false
     warn(
       'TETRALOG_EVENTS_MISSED',
@@ -243,7 +245,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get missed(): number {
-    this.#mayMiss = Infinity
+    this.#toleratedMisses = Infinity
     return this.#follower.missed.upTo(this.position)
   }
 
