@@ -21,38 +21,38 @@ import { type BucketHistory, endsBefore, type Head } from './history.js'
 import { leaseOf } from './keys.js'
 import type { BucketLease, Holder } from './lease.js'
 import type { Moment } from './source.js'
-import { unlessMissing } from './work.js'
+import { ignoreMissing } from './work.js'
 
 /** How many of a store's former directories can be brought up to date. */
 const MAX_HANDOVERS = 32
 
-/** The part of the history from which a directory was restored, and the lease that it took for the restore. */
+/** The part of the history from which a directory was restored, and the lease that was taken for the restore. */
 export interface RestoreOrigin extends HistorySpan {
   readonly lease: string
 }
 
-/** What is known of a directory that wants a prefix. */
+/** Describes a directory that asks to become the writer of a prefix. */
 export interface PrefixClaim {
   readonly holder: Holder
-  /** The URL of the last prefix that has accepted the directory, or the directory of which it is a copy. */
+  /** The URL of the last prefix that has accepted this directory, or the original if this directory is a copy. */
   readonly recorded: string | undefined
   readonly origin: RestoreOrigin | undefined
-  /** Whether `Store.restore()` has made it. */
+  /** Whether `Store.restore()` has created the directory. */
   readonly isRestored: boolean
-  /** Whether a maintenance command has opened it, and not its service. */
+  /** Whether the directory was opened by a maintenance command, rather than by the store's service. */
   readonly isCommand: boolean
-  /** A node's state log is not compared, since each node has its own and the journal has the values. */
+  /** A node's state log is not compared with the bucket's: each node has its own, and the journal has the values. */
   readonly isNode: boolean
-  /** The numbers of the segments in which repairs have given up events since its last upload, if they are known. */
+  /** The numbers of the segments from which repairs have dropped events since the last upload, if they are known. */
   readonly salvaged?: readonly number[] | undefined
-  /** Whether it has held the lease since it was opened. */
+  /** Whether the store has held the lease at any time since it was opened. */
   readonly hasHeld?: boolean
 }
 
 /** A refusal that `tetralog takeover` can override. */
 export interface Objection {
   readonly reason: BucketReason
-  /** A sentence that says what is at stake. */
+  /** A sentence that says what could be lost. */
   readonly problem: string
   readonly advice: string
 }
@@ -66,19 +66,19 @@ const diverged = (problem: string, advice = CHOOSE): Objection => ({
   advice,
 })
 
-/** What a prefix holds, as seen for one directory. */
+/** Compares the contents of a prefix with one directory, to decide whether that directory may write there. */
 export class PrefixCheck {
   /** The last restore point that can be read. */
   readonly head: Head | undefined
-  /** Allows this directory to override all objections, until anyone puts a manifest. */
+  /** If the lease has this permit, the directory may override all objections. Any new manifest invalidates it. */
   readonly permit: string
   readonly #history: BucketHistory
   readonly #claim: PrefixClaim
   readonly #lease: BucketLease | undefined
   readonly #hasManifest: boolean
-  /** Whether damaged objects follow the head. */
+  /** Whether objects that are newer than `head` are damaged or missing. */
   #isDamaged = false
-  /** Whether `objections()` has proved that the directory has the values of the head. */
+  /** Whether `objections()` has found that the directory has the same state log as the newest point. */
   #continuesValues = false
 
   private constructor(
@@ -96,7 +96,7 @@ export class PrefixCheck {
     this.#hasManifest = newest !== undefined
   }
 
-  /** `lease` is the greatest one before the directory has taken its own. */
+  /** `lease` is the lease that was the greatest before the directory took its own. */
   static async read(
     history: BucketHistory,
     claim: PrefixClaim,
@@ -116,9 +116,9 @@ export class PrefixCheck {
         manifest && (await history.headOf(manifest)),
       )
     } catch (error) {
-      unlessMissing(error)
+      ignoreMissing(error)
       const intact = await history.newestIntact()
-      const head = intact && (await history.headOf(intact, unlessMissing))
+      const head = intact && (await history.headOf(intact, ignoreMissing))
       const admission = new PrefixCheck(history, claim, lease, await history.newestKey(), head)
       admission.#isDamaged = true
       return admission
@@ -154,12 +154,15 @@ export class PrefixCheck {
     return this.#lease?.permit === this.permit
   }
 
-  /** Returns the handovers for the manifests of an admitted directory. After a takeover, earlier points are no ancestors. */
+  /**
+   * Returns the `handovers` for an admitted directory's manifests. A takeover clears them, because the history then no
+   * longer descends from the earlier points.
+   */
   get handovers(): readonly string[] {
     if (this.head === undefined || this.#isPermitted) return []
     const { handovers = [], directory } = this.head.manifest
     if (directory === this.#claim.holder.directory) return handovers
-    // A former directory may be replaced only if its values certainly live on.
+    // An update replaces a former directory's files, which is safe only if its values are known to be preserved.
     if (!this.#continuesValues) return []
     return [...handovers, digestOf(this.head.point)].slice(-MAX_HANDOVERS)
   }
@@ -170,13 +173,13 @@ export class PrefixCheck {
     if (this.#claim.isCommand || this.#claim.isNode || !this.#isRecorded) return false
     if (head === undefined || head.point !== this.point || this.#isDamaged || this.#isPermitted)
       return false
-    // If a repair has given up events since, this directory may have their only copy.
+    // If a later repair has dropped events, this directory may have the only copy of them.
     if (head.point.lost !== own.lost) return false
     const digest = digestOf(own)
     return digest !== digestOf(head.point) && head.manifest.handovers?.includes(digest) === true
   }
 
-  /** Returns what the operator of an admitted directory should know. */
+  /** Returns a warning for the operator of an admitted directory, if there is one. */
   warning(): string | undefined {
     const { head, point } = this
     if (this.#isDamaged || (head?.point !== point && (head || this.#isRecorded)))
@@ -191,7 +194,7 @@ export class PrefixCheck {
     return `This directory takes over ${this.#label} from another one on ${this.#lease.host}. If it is only a copy, stop it now: that prefix has the only copy of the original's cold events.`
   }
 
-  async refuse(moment: Moment): Promise<void> {
+  async throwIfRefused(moment: Moment): Promise<void> {
     const [objection] = await this.objections(moment)
     if (objection === undefined || this.#isPermitted) return
     const { reason, problem, advice } = objection
@@ -201,7 +204,7 @@ export class PrefixCheck {
     )
   }
 
-  /** Rejects if not even a takeover could make the directory the writer. */
+  /** Returns the reasons for refusing the directory. Rejects if there is one that a takeover cannot override. */
   async objections(moment: Moment): Promise<Objection[]> {
     const { point } = this
     if (point !== undefined && point.store !== moment.point.store) {
@@ -228,7 +231,10 @@ export class PrefixCheck {
     ].filter((one) => one !== undefined)
   }
 
-  /** A command may use only the prefix that its directory writes, because it is often run on a copy, or with the service's variables. */
+  /**
+   * A maintenance command may use only the prefix that its directory already writes to, because commands are often run
+   * on a copy of the store, or with the service's environment variables.
+   */
   #commandChangesPrefix(isEmpty: boolean): Objection | undefined {
     const { isCommand, holder, recorded = this.#label } = this.#claim
     if (!isCommand) return undefined
@@ -251,7 +257,7 @@ export class PrefixCheck {
 
   async #lacksBackedUpData(point: Point, moment: Moment): Promise<Objection | undefined> {
     let lack: Awaited<ReturnType<Moment['lacks']>> | 'values' = await moment.lacks(point)
-    if (lack === 'lost' && (await this.#hasLostTheSame(moment))) lack = undefined
+    if (lack === 'lost' && (await this.#hasLostSameSegments(moment))) lack = undefined
     // State logs are dated by this machine's clock, so the point's time is converted from the server's.
     const at = point.at + dateNow() - timeAt(this.#history.bucket)
     const wasHolder = this.#lease === undefined || this.#wasWriter
@@ -270,8 +276,8 @@ export class PrefixCheck {
   }
 
   /**
-   * Until something is appended to a history that was rolled back, the old directory looks as if it were merely ahead of
-   * its backup. Only the lease shows that its later events were dropped on purpose.
+   * Until something is appended to a history that was rolled back, the old directory looks as if it were merely ahead
+   * of its backup. Only the lease shows that its later events were dropped on purpose.
    */
   #undoesRollback(moment: Moment): Objection | undefined {
     const cutTo = this.#lease?.cutTo
@@ -283,16 +289,16 @@ export class PrefixCheck {
     )
   }
 
-  /** Whether the bucket has no intact copy of any segment in which the directory has given up events. */
-  async #hasLostTheSame(moment: Moment): Promise<boolean> {
+  /** Whether the bucket has also lost every segment from which a repair has dropped events in this directory. */
+  async #hasLostSameSegments(moment: Moment): Promise<boolean> {
     const { salvaged } = this.#claim
     // A compaction also replaces segments, for example by merging a salvaged one with its intact neighbour.
-    const replaced = unknownTo(moment, this.head?.manifest.files ?? []).filter(
+    const replaced = filesMissingFrom(moment, this.head?.manifest.files ?? []).filter(
       ({ name }) =>
         !isOfStateLog(name) && (salvaged?.includes(Number.parseInt(basename(name), 10)) ?? true),
     )
     for (const object of replaced.flatMap(({ objects }) => objects))
-      if (await this.#history.object(object).catch(unlessMissing)) return false
+      if (await this.#history.object(object).catch(ignoreMissing)) return false
     return replaced.length > 0 && replaced.every(({ sealed }) => sealed)
   }
 
@@ -305,7 +311,7 @@ export class PrefixCheck {
     return { reason: 'refused', problem, advice: 'Mount its disk, or put the folder back.' }
   }
 
-  /** Objects without a readable history may be anyone's, and may be the only copy of cold segments. */
+  /** Without a readable history, the objects may belong to any store, and may be the only copy of cold segments. */
   #overwritesUnreadableHistory(): Objection | undefined {
     const isKnown = this.#isRecorded && this.#lease?.end !== undefined
     if ((this.head && !this.#isDamaged) || this.#wasWriter || isKnown) return undefined
@@ -316,16 +322,16 @@ export class PrefixCheck {
     )
   }
 
-  /** Cold segments belong to the directory that has offloaded them, and to those that were restored to succeed it. */
+  /** Cold segments belong to the directory that has offloaded them, and to directories restored as its successors. */
   #takesColdSegments(moment: Moment): Objection | undefined {
     const { isNode, isRestored, holder } = this.#claim
     const coldFiles = this.#coldFiles
     const ownsThem =
       moment.files().some(({ isCold }) => isCold) ||
       this.head?.manifest.directory === holder.directory ||
-      // A node's record alone proves nothing, because version 0.2.0 has recorded even a prefix that refused the node.
+      // A node's recorded URL alone proves nothing, because version 0.2.0 recorded it even if the prefix refused.
       (this.#isRecorded && (!isNode || this.#wasWriter)) ||
-      (isRestored && unknownTo(moment, coldFiles).length === 0)
+      (isRestored && filesMissingFrom(moment, coldFiles).length === 0)
     if (coldFiles.length === 0 || ownsThem) return undefined
     return diverged(
       `${this.#label} has the only copy of cold segments of another directory, which could no longer read them.`,
@@ -333,7 +339,7 @@ export class PrefixCheck {
     )
   }
 
-  /** A cold segment cannot be uploaded again. The prefix must have its object, or a manifest that says it once had. */
+  /** A cold segment cannot be uploaded again, so the prefix must have its object, or a manifest that lists it. */
   async #refuseLostColdSegments(moment: Moment, lack: Objection | undefined): Promise<void> {
     const listed = new Map(
       this.head?.manifest.files.map(({ name, objects }) => [name, objects[0]?.key]),
@@ -359,7 +365,7 @@ export class PrefixCheck {
   }
 }
 
-function unknownTo(moment: Moment, files: readonly StoredFile[]): StoredFile[] {
+function filesMissingFrom(moment: Moment, files: readonly StoredFile[]): StoredFile[] {
   const salts = new Map(moment.files().map(({ name, salt }) => [name, salt]))
   return files.filter(({ name, salt }) => salts.get(name) !== salt)
 }

@@ -1,5 +1,6 @@
-// The times of restore points. They come from the server's clock if it shows one. Otherwise nobody knows which of two
-// clocks was right, so each point records the jumps that were noticed. See docs/internals/bucket.md.
+// Dates restore points, by the server's clock if its responses have a date, and otherwise by this machine's. When a
+// machine's clock jumps, the time before or after may be the wrong one, so each point records the jumps that were
+// noticed. See docs/internals/bucket.md.
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { MAX_PEAKS, type Point } from './format.js'
@@ -21,10 +22,10 @@ export function serverTimes({ server }: Bucket): readonly [number, number] | und
   return [earliest, Math.max(earliest, byWallClock)]
 }
 
-/** Returns the later estimate. A restore point that is dated too early would bring writes from after `asOf` into a restore. */
+/** Returns the later estimate, because a point that is dated too early would restore writes from after `asOf`. */
 export const serverTime = (bucket: Bucket): number | undefined => serverTimes(bucket)?.[1]
 
-/** Prefers this machine's clock while the server agrees with it, because the server shows only seconds. */
+/** Returns the current time. It prefers this machine's clock if the server's agrees, which has only whole seconds. */
 export function timeAt(bucket: Bucket): number {
   const [own, server = own] = [dateNow(), serverTime(bucket)]
   return Math.abs(server - own) < TOLERANCE_MS ? own : server
@@ -34,9 +35,9 @@ export function timeAt(bucket: Bucket): number {
 export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skipped
 
 /**
- * Whether a point may have been made after `time`, although it is dated earlier. That is possible if its clock showed
- * less than the time of an earlier point. But if that earlier point's time still lies in the future, it was the earlier
- * clock that was wrong.
+ * Whether a point may have been made after `time`, although it is dated earlier. This can happen if the clock had been
+ * set back to before the time of an earlier point (a peak). A peak that is still in the future is ignored, because it
+ * shows that the earlier clock was the wrong one.
  */
 export function mayBeLaterThan(
   { at, peaks = [] }: PointTime,
@@ -48,7 +49,7 @@ export function mayBeLaterThan(
 }
 
 export class HistoryClock {
-  /** Counts the jumps of the clock. Each needs a new manifest, because a restore by time stops at the first later point. */
+  /** Counts the clock's jumps. Each needs a new manifest, because a restore by time stops at the first later point. */
   jumps = 0
   readonly #bucket: Bucket
   readonly #historyMs: number

@@ -12,7 +12,7 @@ interface Request extends ByteRange {
   readonly key: string
 }
 
-/** `id` is that of the engine's `NativeObjects`. `onUnusable` is called once a read has failed because `opening` has. */
+/** `id` identifies the engine's `NativeObjects`. `onUnusable` is called if a read fails because `opening` rejected. */
 export function serveColdReads(id: number, opening: Promise<Bucket>, onUnusable = () => {}): void {
   const waiting = new Set<Request>()
   let running = 0

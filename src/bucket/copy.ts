@@ -12,12 +12,12 @@ import { FOLDERS, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import { greatestLease, releasedLease } from './lease.js'
 import type { Plan } from './plan.js'
 import { probe } from './probe.js'
-import { inParallel, unlessMissing } from './work.js'
+import { ignoreMissing, inParallel } from './work.js'
 
 const OBJECTS_AT_ONCE = 4
 /**
- * The key of an object that holds the store's id during a copy. It shows that the target's files come from an interrupted
- * copy, and not from a backup that has lost its manifests.
+ * The key of an object that holds the store's id during a copy. It shows that the target's files come from an
+ * interrupted copy, and not from a backup that has lost its manifests.
  */
 const UNFINISHED = 'unfinished-copy'
 
@@ -32,7 +32,7 @@ export async function copyTo(
 ): Promise<RestoredPoint> {
   const { signal } = plan.history
   const { key, point, next, files, purgedMark, settings } = plan.manifest
-  // A rollback does not name the directory that wrote the history, so that the new prefix refuses that directory.
+  // A rollback omits the directory that wrote the history, so that the new prefix refuses that directory.
   const directory = isRollback ? undefined : plan.manifest.directory
   const before = await greatestLease(target, signal)
   const lease = leaseKey(before && before.id > leaseOf(key) ? before.id : leaseOf(key))
@@ -47,7 +47,7 @@ export async function copyTo(
   const data = [...keys].filter((one) => isKeyIn('files/', one) || isKeyIn('increments/', one))
   if (
     data.length > 0 &&
-    `${await target.get(UNFINISHED, SMALL_OBJECT_BYTES, signal).catch(unlessMissing)}` !==
+    `${await target.get(UNFINISHED, SMALL_OBJECT_BYTES, signal).catch(ignoreMissing)}` !==
       point.store
   )
     throw invalidArgument(
@@ -60,7 +60,7 @@ export async function copyTo(
   const lost = new Set<string>()
   await inParallel(objectsOf({ files }), OBJECTS_AT_ONCE, async (object) => {
     if (keys.has(object.key)) return plan.advance(object.size)
-    const bytes = await plan.fetch(object).catch(essential.has(object) ? undefined : unlessMissing)
+    const bytes = await plan.fetch(object).catch(essential.has(object) ? undefined : ignoreMissing)
     if (bytes === undefined) lost.add(object.key)
     else await target.put(object.key, bytes, signal)
   })

@@ -17,7 +17,7 @@ import {
   type StoredRange,
 } from './format.js'
 import type { Plan } from './plan.js'
-import { inParallel, unlessMissing } from './work.js'
+import { ignoreMissing, inParallel } from './work.js'
 
 /** How many files are downloaded in parallel. Each is held in memory while it is written. */
 const FILES_AT_ONCE = 4
@@ -27,7 +27,7 @@ interface DownloadedFile {
   readonly length: number
   /** Set while the file is a sealed segment exactly as a manifest lists it, so that a later plan can reuse it. */
   readonly identity?: string
-  /** The names of its files for declared indexes. */
+  /** The names of the segment's files for declared indexes. */
   readonly values?: readonly string[]
 }
 
@@ -91,7 +91,7 @@ export class Download {
     await inParallel(files, FILES_AT_ONCE, async (file) => {
       if (this.#isWanted(file.name) && !this.#written.has(file.name))
         await this.#fetchFile(plan, file).catch((error: unknown) => {
-          // In a repair, skip a cold segment whose only copy is lost. The repair then gives up its events.
+          // A repair skips a cold segment whose only copy is lost, and then drops that segment's events.
           if (!(this.#selection && file.cold && bucketReason(error) === 'missing')) throw error
           this.#written.delete(file.name)
         })
@@ -111,10 +111,10 @@ export class Download {
     const expand = async (to: string, object: StoredRange): Promise<void> =>
       this.#expand(to, object, await plan.fetch(object), plan.history.where(object.key))
     this.#written.set(name, { salt, length: 0 })
-    // The store rebuilds these files if they are lost. A repair does so in any case.
+    // Index and cold files are optional: the store rebuilds them if they are lost, and a repair always does.
     const hasExpanded = async (to: string, object: StoredRange | undefined): Promise<boolean> => {
       if (object === undefined || this.#selection !== undefined) return false
-      return (await expand(to, object).then(() => true, unlessMissing)) === true
+      return (await expand(to, object).then(() => true, ignoreMissing)) === true
     }
     const hasIndex = await hasExpanded(indexName(name), index)
     for (const object of values) await hasExpanded(object.name, object)
@@ -123,7 +123,7 @@ export class Download {
     if (!staysCold) plan.advance(cold?.size ?? 0)
     for (const object of objects) {
       if (staysCold) plan.advance(object.size)
-      else if (compressed) await this.#writeAsItIs(`${name}.zst`, await plan.fetch(object))
+      else if (compressed) await this.#writeCompressed(`${name}.zst`, await plan.fetch(object))
       else await expand(name, object)
     }
     this.#written.set(name, {
@@ -160,7 +160,7 @@ export class Download {
     }
   }
 
-  async #writeAsItIs(name: string, bytes: Uint8Array): Promise<void> {
+  async #writeCompressed(name: string, bytes: Uint8Array): Promise<void> {
     const path = join(this.#folder, name)
     try {
       await mkdir(dirname(path), { recursive: true })

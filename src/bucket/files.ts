@@ -56,14 +56,14 @@ export class StoredFiles {
       if (key !== null && this.#byName.get(name)?.objects[0]?.key !== key) this.#byName.delete(name)
   }
 
-  /** Describes the object that a cold file names, if no manifest does. A cold segment must keep its key. */
+  /** Builds the manifest entry for a cold segment that no manifest lists, with the key that its cold file names. */
   async #describeCold(
     moment: Moment,
     { name, salt, length }: LocalFile,
     signal: AbortSignal,
   ): Promise<StoredFile> {
     const key = (await moment.pin.coldKey(name)) as string
-    // Data that cannot be compressed grows a little.
+    // The limit has a margin, because compression makes incompressible data slightly larger.
     const bytes = await this.#bucket.get(
       key,
       length + Math.ceil(length / 64) + SMALL_OBJECT_BYTES,
@@ -112,7 +112,7 @@ export class StoredFiles {
    * Marks these objects as lost, so that their files are uploaded again. That is impossible for a cold segment's own
    * data.
    */
-  forget(keys: ReadonlySet<string>): void {
+  markLost(keys: ReadonlySet<string>): void {
     for (const file of this.#byName.values()) {
       this.#byName.set(file.name, withoutLost(file, keys))
       for (const { key } of file.objects) if (keys.has(key)) this.#lost.add(key)

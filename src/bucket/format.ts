@@ -29,7 +29,7 @@ export interface Point {
   readonly at: number
   /** How much of `at` is due to jumps of the clock, and so does not count towards the age of earlier points. */
   readonly skipped?: number
-  /** The times of earlier points from which the clock has jumped back, and which it has not reached again. */
+  /** The times of earlier points that are later than `at`, because the clock has been set back since. */
   readonly peaks?: readonly number[]
   readonly log: LogEnd
   /**
@@ -110,13 +110,13 @@ export interface Manifest {
   /** The history before this manifest. It is absent in the first manifest, and after a purge. */
   readonly parent?: HistorySpan
   readonly files: readonly StoredFile[]
-  /** The id of the directory that has uploaded it. */
+  /** The id of the directory that has uploaded this manifest. */
   readonly directory?: string | undefined
   /** The store's removal mark at the last purge. While the store still has that mark, there is nothing to purge. */
   readonly purgedMark?: string | undefined
-  /** The digests of the last points at which another directory has continued this history, oldest first. */
+  /** For each change of directory, the digest of the previous directory's last restore point, oldest first. */
   readonly handovers?: readonly string[] | undefined
-  /** Earlier releases record none. */
+  /** Absent in the manifests of earlier releases. */
   readonly settings?: RecordedSettings | undefined
 }
 
@@ -163,7 +163,7 @@ export function digestOf({ store, log, link, tombstones, tombstone, lost, state 
     .slice(0, 32)
 }
 
-/** Returns a file's entry without those of its indexes and its cold file whose objects are lost. */
+/** Returns a file's entry without any index or cold file whose object is lost. */
 export function withoutLost(
   { index, cold, values, ...file }: StoredFile,
   lost: ReadonlySet<string>,
@@ -229,7 +229,7 @@ export function decodeIncrement(bytes: Buffer, where: string): Increment {
 
 /** `where` begins with the object's key. */
 export function damaged(where: string): Error {
-  // Earlier points are found through the later manifests, so `asOf` does not get around a damaged one.
+  // Earlier points are found through later manifests, so a restore with `asOf` cannot skip a damaged manifest.
   const advice = where.startsWith('manifests/')
     ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore with asOf then uses the previous one, and may lack the latest writes.'
     : 'Restore an earlier point with asOf, or an earlier version of the object.'

@@ -7,13 +7,13 @@ import { objectsOf } from './format.js'
 import type { BucketHistory, KeyedManifest } from './history.js'
 import { FOLDERS, incrementNumber, isKeyIn, leaseKey, leaseOf } from './keys.js'
 import type { Times } from './times.js'
-import { inParallel, SMALL_AT_ONCE, unlessMissing } from './work.js'
+import { ignoreMissing, inParallel, SMALL_AT_ONCE } from './work.js'
 
 /** The objects that no restore point needs. */
 export interface Garbage {
-  /** The keys of all but the increments. */
+  /** The keys of all unneeded objects except increments. */
   readonly keys: readonly string[]
-  /** There can be millions of increments, so they are judged by their numbers while they are listed. */
+  /** Tests whether an increment is garbage. There can be millions of them, so their keys are not collected. */
   readonly hasIncrement?: (key: string) => boolean
 }
 
@@ -40,8 +40,8 @@ export async function findGarbage(
       if (historyTime(newest.point) - historyTime(manifest.point) >= historyMs) break
     }
   } catch (error) {
-    // No restore gets past a damaged manifest, so the history ends there.
-    unlessMissing(error)
+    // A restore cannot follow the chain past a damaged manifest, so the history ends there.
+    ignoreMissing(error)
   }
   invariant(needed.has(newest.key), 'garbage collection keeps the newest manifest')
   const hasIncrement = (key: string): boolean => {
@@ -54,11 +54,11 @@ export async function findGarbage(
   return { keys: keys.filter((key) => !needed.has(key) && leaseOf(key) <= own), hasIncrement }
 }
 
-/** Deletes garbage beside all other work, because a week of increments can take an hour. */
+/** Deletes garbage in a background task of its own, because a week of increments can take an hour. */
 export class Collector {
   readonly #history: BucketHistory
   readonly #keys = new Set<string>()
-  /** Set until a listing of the increments has been deleted to its end. */
+  /** Set until a whole listing of the increments has been scanned, and the garbage among them deleted. */
   #hasIncrement: Garbage['hasIncrement']
   readonly #emptied = new Waiters<void>()
   readonly #attempted = new Waiters<void>()
@@ -96,13 +96,13 @@ export class Collector {
   /** Resolves once the objects are gone. Failures are retried until the collector is stopped. */
   delete({ keys, hasIncrement }: Garbage): Promise<void> {
     for (const key of keys) this.#keys.add(key)
-    // What was garbage once stays so, which is why a later search can replace an earlier one.
+    // Garbage never becomes needed again, so the test from a later search can replace the earlier test.
     this.#hasIncrement = hasIncrement ?? this.#hasIncrement
     this.#task.wake()
     return this.#emptied.add()
   }
 
-  /** Resolves when nothing is left, or an attempt has failed. */
+  /** Resolves when all garbage is deleted, or an attempt has failed. */
   async settled(): Promise<void> {
     if (this.#emptied.size === 0 || this.#task.isStopped) return
     this.#task.wake()
@@ -114,7 +114,7 @@ export class Collector {
     this.#attempted.resolve(() => true)
   }
 
-  /** Manifests go first, so that an interruption leaves none without its objects. */
+  /** Deletes manifests first, so that an interruption never leaves a manifest without its objects. */
   #deleteKeys(): Promise<void> {
     const { bucket, signal } = this.#history
     const all = [...this.#keys]

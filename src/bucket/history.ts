@@ -13,14 +13,14 @@ import {
   type StoredRange,
 } from './format.js'
 import { type Folder, incrementKey, incrementNumber, isKeyIn, leaseOf } from './keys.js'
-import { sha256, unlessMissing } from './work.js'
+import { ignoreMissing, sha256 } from './work.js'
 
 /** A lease may have millions of increments, so each listing covers only those that differ in this many final digits. */
 const UNLISTED_DIGITS = 4
 
 export interface KeyedManifest extends Manifest {
   readonly key: string
-  /** The number after its last increment, if a later manifest has fixed that. */
+  /** The number of the manifest's last increment plus one, if a later manifest has recorded it. */
   readonly end: number | undefined
 }
 
@@ -29,7 +29,7 @@ export interface Head extends RestoredPoint {
   readonly manifest: KeyedManifest
 }
 
-/** Whether a history ends before the point that a lease has recorded as uploaded, so that objects must be missing. */
+/** Whether a history ends before the point that a lease records as uploaded, which means that objects are missing. */
 export function endsBefore(
   head: RestoredPoint | undefined,
   { point, span }: RestoredPoint,
@@ -87,7 +87,7 @@ export class BucketHistory {
   /** Returns the newest manifest that is intact. */
   async newestIntact(): Promise<KeyedManifest | undefined> {
     for (const key of (await this.keysIn('manifests/')).reverse()) {
-      const manifest = await this.manifest(key).catch(unlessMissing)
+      const manifest = await this.manifest(key).catch(ignoreMissing)
       if (manifest !== undefined) return manifest
     }
     return undefined
@@ -106,7 +106,7 @@ export class BucketHistory {
     return hasFound
   }
 
-  /** Increments can be too many for this: use `Bucket.scan()`. */
+  /** Lists a folder. There can be too many increments to hold in memory, so use `Bucket.scan()` for those. */
   async keysIn(folder: Exclude<Folder, 'increments/'>): Promise<string[]> {
     return (await this.bucket.list(folder, this.signal)).filter((key) => isKeyIn(folder, key))
   }
@@ -122,7 +122,7 @@ export class BucketHistory {
     return isOlder ? await this.manifest(parent.manifest, parent.end) : undefined
   }
 
-  /** Returns the number after a manifest's last increment. Earlier increments may be missing. */
+  /** Returns the number of a manifest's last increment plus one. It does not check that earlier increments exist. */
   async endOf({ key, next, end }: KeyedManifest): Promise<number> {
     if (end !== undefined) return end
     const step = 10 ** UNLISTED_DIGITS
@@ -150,7 +150,7 @@ export class BucketHistory {
     return bytes
   }
 
-  /** Finds the last restore point after a manifest. With `onDamage`, it passes over damaged increments. */
+  /** Finds the last restore point after a manifest. With `onDamage`, it skips damaged increments. */
   async headOf(manifest: KeyedManifest, onDamage?: (error: unknown) => undefined): Promise<Head> {
     const span = { manifest: manifest.key, end: await this.endOf(manifest) }
     for (let number = span.end - 1; number >= manifest.next; number--) {

@@ -33,7 +33,7 @@ interface PendingFile {
 export interface Backlog {
   readonly replacesState: boolean
   readonly files: PendingFile[]
-  /** Whether it has only values by which nodes coordinate. */
+  /** Whether the only new writes are a node's heartbeats and leases. */
   readonly hasOnlyHeartbeats: boolean
 }
 
@@ -46,7 +46,7 @@ export class Increments {
   readonly #bucket: Bucket
   readonly #lease: string
   readonly #signal: AbortSignal
-  /** What the bucket has. Undefined while increments cannot continue from there, so that a manifest is needed. */
+  /** How far the logs are uploaded. Undefined if increments cannot continue from there, and a manifest is needed. */
   #sent: UploadedState | undefined
   /** The increment being sent. A failed request may still arrive, so its key must never be used for different bytes. */
   #inFlight: { readonly body: Buffer; readonly sent: UploadedState } | undefined

@@ -18,15 +18,17 @@ import { BucketHistory } from './history.js'
 import { isKeyIn, leaseAfter, leaseKey, leaseOf, randomId } from './keys.js'
 import { probe } from './probe.js'
 import type { Times } from './times.js'
-import { unlessMissing } from './work.js'
+import { ignoreMissing } from './work.js'
 
 /** Some servers refuse a key's ten-thousandth version, so a lease is replaced after this many renewals. */
 const MAX_RENEWALS = 2000
 
 export interface Holder {
-  /** The id of the store's directory. Of its copies, only a snapshot of the whole volume has the same. */
+  /** The id of the store's directory. A copy gets another id, unless it is a snapshot of the whole volume. */
   readonly directory: string
-  /** `boot` identifies the boot of its machine, and `lock` the directory's lock. Two running stores never have the same pair. */
+  /**
+   * `boot` identifies the machine's boot, and `lock` the directory's lock. No two running stores have the same pair.
+   */
   readonly boot: string
   readonly lock: string
   readonly host: string
@@ -46,10 +48,10 @@ interface InheritedFields {
 
 interface LeaseRecord extends Holder, Readonly<InheritedFields> {
   readonly at: number
-  /** The time of the last renewal by the server's clock. `at` has it by the holder's clock. */
+  /** The time of the last renewal by the server's clock. `at` is the same time by the holder's clock. */
   readonly serverAt: number | undefined
   readonly released: boolean
-  /** The URL under which the server has passed its probe. */
+  /** The bucket's URL, once the server at that URL has passed the consistency test in probe.ts. */
   readonly probed: string | undefined
 }
 
@@ -58,7 +60,7 @@ export interface BucketLease extends LeaseRecord {
 }
 
 export interface LeaseWaitOptions {
-  /** Identifies the caller, who need not wait for a lease that was taken under its own lock. */
+  /** Identifies the caller, so that it does not wait for a lease that was taken under its own directory lock. */
   readonly own: Holder | undefined
   readonly times: Times
   readonly signal: AbortSignal | undefined
@@ -78,7 +80,7 @@ export async function greatestLease(
 ): Promise<BucketLease | undefined> {
   const id = await greatestId(bucket, signal)
   if (id === undefined) return undefined
-  const bytes = await bucket.get(leaseKey(id), SMALL_OBJECT_BYTES, signal).catch(unlessMissing)
+  const bytes = await bucket.get(leaseKey(id), SMALL_OBJECT_BYTES, signal).catch(ignoreMissing)
   let given: Partial<Record<keyof LeaseRecord, unknown>> = {}
   try {
     const value: unknown = parseJson(String(bytes))
@@ -118,11 +120,11 @@ export async function awaitFreeLease(
       return found
     if (found.id !== first?.id || found.at !== first.at) throw locked(bucket, found.host)
     renewedBy ??= await latestRenewalOf(bucket, found, signal)
-    // The monotonic clock may stand still, which only makes the wait longer.
+    // The monotonic clock stops while the machine is suspended, which only makes the wait longer.
     const age = Math.max(now() - renewedBy, ageOnServer(bucket, found))
     if (age >= times.leaseMs) return found
     await onWait?.(
-      mayBeOwn ? watching(bucket, times) : waitingFor(bucket, found.host, times),
+      mayBeOwn ? waitingForOwnLease(bucket, times) : waitingFor(bucket, found.host, times),
       mayBeOwn,
     )
     await unlessAborted(wait(times.pollMs), signal)
@@ -131,8 +133,8 @@ export async function awaitFreeLease(
 }
 
 /**
- * Returns a time on the monotonic clock after which a lease has not been renewed. The clocks of two machines cannot be
- * compared, so that is the present, unless the lease's file shows that it is older.
+ * Returns the latest time, on the monotonic clock, at which a lease can have been renewed. The clocks of two machines
+ * cannot be compared, so this is the current time, unless the lease is a file whose age is known.
  */
 async function latestRenewalOf(
   bucket: Bucket,
@@ -143,7 +145,7 @@ async function latestRenewalOf(
   return now() - Math.max((age ?? 0) - TOLERANCE_MS, 0)
 }
 
-/** Returns how old a lease is at least, by the server's clock. Its holder has recorded the latest possible time. */
+/** Returns a lease's minimum age by the server's clock. Its holder has recorded the latest possible renewal time. */
 const ageOnServer = (bucket: Bucket, { serverAt = Infinity }: BucketLease): number =>
   (serverTimes(bucket)?.[0] ?? 0) - serverAt - TOLERANCE_MS
 
@@ -159,7 +161,7 @@ const waitingFor = ({ label }: Bucket, host: string, { leaseMs }: Times): Error 
     `A store on ${host} has the lease of ${label}. This one waits up to ${leaseMs / 1000} seconds for it to expire, and takes over unless that store is still running.`,
   )
 
-const watching = ({ label }: Bucket, { leaseMs }: Times): Error =>
+const waitingForOwnLease = ({ label }: Bucket, { leaseMs }: Times): Error =>
   bucketError(
     'locked',
     `The store was not closed, and its machine has restarted or its volume was copied. Uploads to ${label} wait up to ${leaseMs / 1000} seconds, in case the original is still running.`,
@@ -187,8 +189,9 @@ export class HeldLease {
   }
 
   /**
-   * Takes the lease as the successor of `before`, which must be free. A caller that retries must pass the same `suffix`.
-   * Otherwise the request of a failed attempt could arrive late, with a greater key, and displace that caller.
+   * Takes the lease as the successor of `before`, which must be free. A caller that retries must pass the same
+   * `suffix`. Otherwise the request of a failed attempt could arrive late, with a greater key, and displace that
+   * caller.
    */
   static async take(
     bucket: Bucket,
@@ -238,7 +241,7 @@ export class HeldLease {
     const task = new Task({ keeps: 'process', backoff: [pause, pause], onFailure })
     void aborted(signal).then(() => task.stop())
     return task.run(async () => {
-      // Confirm first, because the put would hide that the lease has been deleted.
+      // Confirm first, because the put would recreate a deleted lease, and the deletion would go unnoticed.
       await this.confirm(signal)
       await this.#put(false, signal)
       report(undefined)
@@ -247,15 +250,16 @@ export class HeldLease {
   }
 
   /**
-   * Marks the lease as free. A server may apply a renewal that was sent just before the release after it, so in that case
-   * the release is read back and repeated. Otherwise a successor would have to wait, and would inherit outdated fields.
+   * Marks the lease as free. A server may reorder the release with a renewal that was sent just before it, so in that
+   * case the lease is read back, and released again if necessary. Otherwise a successor would have to wait for the
+   * lease to expire, and would inherit outdated fields.
    */
   async release(): Promise<void> {
     const mayBeOvertaken = this.#bucket.server !== undefined && now() - this.#putAt < REORDERING_MS
     const sent = await this.#put(true, undefined)
     if (!mayBeOvertaken) return
     const stored = await this.#bucket.get(leaseKey(this.id), SMALL_OBJECT_BYTES).catch(() => null)
-    // A successor may have deleted it already. If the read has failed, the release is repeated to be sure.
+    // A successor may already have deleted the lease. If the read has failed, repeat the release to be safe.
     if (stored === undefined || stored?.equals(sent)) return
     await wait(REORDERING_MS)
     await this.#put(true, undefined)
@@ -263,7 +267,7 @@ export class HeldLease {
 
   async #put(released: boolean, signal: AbortSignal | undefined): Promise<Buffer> {
     const times = { at: dateNow(), serverAt: serverTime(this.#bucket) }
-    // If the first confirmation fails, the next attempt probes again.
+    // The first put omits `probed`, so that the next attempt probes again if the first confirmation fails.
     const probed = this.#puts++ > 0 ? this.#bucket.label : undefined
     const record: LeaseRecord = { ...this.#holder, ...this.inherited, ...times, released, probed }
     const body = Buffer.from(stringifyJson(record))

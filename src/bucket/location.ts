@@ -1,4 +1,4 @@
-// Validates the URL and the credentials of a bucket. No message quotes the URL, because a mistaken one may contain a secret.
+// Validates a bucket's URL and credentials. No message quotes the URL, because a malformed one may contain a secret.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -22,7 +22,7 @@ export interface S3Location {
   /** Set if the bucket's name goes before the endpoint's host, instead of into the path. */
   readonly isVirtual?: true
   readonly region: string
-  /** With 'aws', AWS's own provider finds and refreshes them. */
+  /** With 'aws', the credential provider of the AWS SDK finds and refreshes the credentials. */
   readonly credentials: BucketCredentials | 'aws'
 }
 
@@ -44,7 +44,7 @@ const MODULE_ENDING = /\.[cm]?[jt]s$/
 const PARAMETERS = ['endpoint', 'region', 'auth', 'addressing']
 /** S3 allows 1,024 bytes in a key. The remainder is reserved for the names below the prefix. */
 const MAX_PREFIX_BYTES = 800
-/** A lease has its prefix's URL, and must stay a small object even if every byte of it is escaped. */
+/** A lease contains the prefix's URL, and must stay a small object even if every byte of the URL is escaped. */
 const MAX_URL_BYTES = 8192
 const SECRETS_ELSEWHERE =
   'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass the option credentials'

@@ -6,7 +6,7 @@ import type { Bucket } from './backends/bucket.js'
 import type { StoredFiles } from './files.js'
 import type { StoredRange } from './format.js'
 import type { Moment } from './source.js'
-import { inParallel, sha256, unlessMissing } from './work.js'
+import { ignoreMissing, inParallel, sha256 } from './work.js'
 
 /** Each segment is held in memory. With two, the next is downloaded while one is being verified. */
 const SEGMENTS_AT_ONCE = 2
@@ -51,7 +51,7 @@ export class OffloadBatch {
         this.#coldFiles.set(name, coldFile.bytes)
         bytes += coldFile.bytes.length
       } catch (error) {
-        if (bucketReason(fromNative(error)) === 'missing') files.forget(new Set([object.key]))
+        if (bucketReason(fromNative(error)) === 'missing') files.markLost(new Set([object.key]))
         throw error
       }
     }
@@ -86,7 +86,7 @@ async function readBack(
   { key, size, sha256: hash }: StoredRange,
   signal: AbortSignal,
 ): Promise<Buffer> {
-  const bytes = await bucket.get(key, size, signal).catch(unlessMissing)
+  const bytes = await bucket.get(key, size, signal).catch(ignoreMissing)
   if (bytes !== undefined && (await sha256(bytes)) === hash) return bytes
   throw bucketError(
     'missing',

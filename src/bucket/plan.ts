@@ -13,7 +13,7 @@ import { type BucketHistory, endsBefore, type KeyedManifest } from './history.js
 import { incrementKey, leaseOf } from './keys.js'
 import { greatestLease } from './lease.js'
 import type { Times } from './times.js'
-import { SMALL_AT_ONCE, unlessMissing } from './work.js'
+import { ignoreMissing, SMALL_AT_ONCE } from './work.js'
 
 /** Selects the newest restore point up to a time or position. Undefined selects the newest of all. */
 export type AsOf = { readonly time: number } | { readonly position: number } | undefined
@@ -45,7 +45,7 @@ export async function newestOrMissing(history: BucketHistory): Promise<KeyedMani
   throw bucketError('missing', message)
 }
 
-/** Rejects if the history ends before what its writer is known to have uploaded. A server gets time to show the rest. */
+/** Rejects if the history ends before the last upload that the lease records. A lagging server gets time first. */
 export async function awaitWholeHistory(
   history: BucketHistory,
   { renewMs, pollMs }: Times,
@@ -87,8 +87,8 @@ export async function transfer<T>(
     const newest = await newestOrMissing(history)
     try {
       const plan = await Plan.of(history, newest, asOf, onProgress)
-      // If there is a newer manifest by now, this plan's increments may have been deleted before they were listed. That
-      // does not affect a plan for an earlier manifest, whose child records where its increments end.
+      // If a newer manifest has appeared, this plan's increments may have been deleted before they were listed. A plan
+      // for an earlier manifest is not affected, because its child records where its increments end.
       const isEndKnown = plan.manifest.end !== undefined
       if (isEndKnown || (await history.newestKey()) === newest.key) return await run(plan)
     } catch (error) {
@@ -98,13 +98,13 @@ export async function transfer<T>(
   }
 }
 
-/** Refuses a position beyond the backup. It is probably a time in seconds, and would silently restore the newest state. */
+/** Refuses a position beyond the backup. It is probably a time in seconds, and would restore the newest state. */
 async function refuseUnreached(
   history: BucketHistory,
   newest: KeyedManifest,
   asOf: AsOf,
 ): Promise<void> {
-  const head = await history.headOf(newest).catch(unlessMissing)
+  const head = await history.headOf(newest).catch(ignoreMissing)
   if (head === undefined || excess(head.point, asOf) >= 0) return
   const problem = `is a position that ${history.bucket.label} has not reached: its newest restore point is ${describe(head.point)}. A number is taken as a position. If you meant a time, pass a Date, or on the command line a time such as 2026-03-01T12:00:00Z`
   throw invalidArgument('options.asOf', problem)
@@ -114,7 +114,7 @@ async function refuseUnreached(
 export class Plan {
   readonly history: BucketHistory
   readonly manifest: KeyedManifest
-  /** Whether the next point was left out, because its clock was behind. */
+  /** Whether the next point was left out because a clock had been set back, so that it may be later than `asOf`. */
   endsBeforeAmbiguousPoint = false
   /** The number of the manifest's last increment, plus one. */
   readonly #end: number

@@ -4,9 +4,9 @@ import { bucketError, bucketReason } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { wait } from '../base/platform.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
-import { unlessMissing } from './work.js'
+import { ignoreMissing } from './work.js'
 
-/** `lease` is the id that the caller is about to take. Garbage collection removes what a failure leaves behind. */
+/** `lease` is the id of the lease that the caller is about to take. Any leftover objects are garbage collected. */
 export async function probe(
   bucket: Bucket,
   lease: string,
@@ -20,7 +20,7 @@ export async function probe(
   const lags = (what: string): Error =>
     unfit(`it ${what}. Use a bucket with strong consistency, and no cache in front of it.`)
   const read = async (): Promise<string> =>
-    `${await bucket.get(keys[0], SMALL_OBJECT_BYTES, signal).catch(unlessMissing)}`
+    `${await bucket.get(keys[0], SMALL_OBJECT_BYTES, signal).catch(ignoreMissing)}`
   const replacesWith = async (text: string): Promise<boolean> => {
     await bucket.put(keys[0], Buffer.from(text), signal).catch((error: unknown) => {
       if (bucketReason(error) !== 'refused') throw error
@@ -35,11 +35,11 @@ export async function probe(
       throw lags('does not list new objects at once')
     if (await replacesWith('second')) return
     await unlessAborted(wait(REORDERING_MS), signal)
-    // This read refills a cache whose entry has expired during the pause, so that it still shows.
+    // A cache's entry may have expired during the pause. This read refills it, so that the next test detects the cache.
     await read()
     if (!(await replacesWith('third'))) throw lags('returns outdated objects')
   } finally {
-    // A backup works without deletions. The first garbage collection reports if they fail.
+    // A backup works even if deletions fail, so errors are left for the first garbage collection to report.
     await Promise.allSettled(keys.map((key) => bucket.delete(key, signal)))
   }
 }

@@ -1,23 +1,27 @@
 // The settings that belong to a store with a bucket, rather than to the process that happens to write it. Each manifest
-// records them for a replacement machine, and the file BUCKET has a copy for when the bucket is away or changes.
+// records them for a replacement machine. The file BUCKET has a copy, which applies while the bucket is unavailable, or
+// when the store moves to another prefix.
 import type { RecordedSettings } from './format.js'
 
 const DAY_MS = 86_400_000
 export const DEFAULT_HISTORY_MS = 7 * DAY_MS
 
-/** What a process has set. A member is undefined if the process has left it out. */
+/** The settings that a process has opened the store with. A member is undefined if the process has left it out. */
 export interface GivenSettings {
   readonly historyMs?: number | undefined
   readonly localBytes?: number | undefined
   readonly segmentMaxBytes?: number | undefined
   readonly deferPurge?: boolean | undefined
-  /** Whether its `durability` is 'bucket'. */
+  /** Whether the option `durability` is 'bucket'. */
   readonly isDefaultDurability?: boolean | undefined
   /** Set for a maintenance command, which has no settings of its own. */
   readonly isCommand?: boolean | undefined
 }
 
-/** Returns what a store records once a process writes it. A command inherits everything, and others only `historyMs`. */
+/**
+ * Returns the settings to record when a process becomes the writer. A maintenance command inherits all recorded
+ * settings. Any other process inherits only `historyMs`, and only if it leaves that option out.
+ */
 export function settingsAfter(recorded: RecordedSettings, given: GivenSettings): RecordedSettings {
   const source = given.isCommand ? recorded : given
   return {
@@ -29,7 +33,7 @@ export function settingsAfter(recorded: RecordedSettings, given: GivenSettings):
   }
 }
 
-/** Chooses between a directory's record and the bucket's. The directory's is the later one if it was the last to upload. */
+/** Returns the newer of a directory's settings and the bucket's. The directory's are newer if it uploaded last. */
 export function laterSettings(
   ofDirectory: RecordedSettings,
   ofBucket: RecordedSettings | undefined,
@@ -40,8 +44,12 @@ export function laterSettings(
   return { ...later, historyMs: later.historyMs ?? other.historyMs }
 }
 
-/** Returns a warning for each protection that a store loses when a process writes it. */
-export function lossesOf(recorded: RecordedSettings, given: GivenSettings, url: string): string[] {
+/** Returns a warning for each safeguard, such as a long history, that the given settings drop or weaken. */
+export function lostSafeguards(
+  recorded: RecordedSettings,
+  given: GivenSettings,
+  url: string,
+): string[] {
   if (given.isCommand) return []
   const losses: string[] = []
   const { historyMs = Infinity } = given
@@ -74,7 +82,7 @@ export function lossesOf(recorded: RecordedSettings, given: GivenSettings, url: 
   return losses
 }
 
-/** Whether a store gains a protection when a process writes it, and loses none. */
+/** Whether the given settings add or strengthen a safeguard of the recorded ones, and weaken none. */
 export function isImprovement(recorded: RecordedSettings, given: GivenSettings): boolean {
   const next = settingsAfter(recorded, given)
   const compared = [

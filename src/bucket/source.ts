@@ -70,8 +70,8 @@ export class Moment {
   }
 
   /**
-   * Returns what this log lacks compared with a restore point, if anything. 'lost' means that it lacks only events which
-   * a repair has given up since.
+   * Returns what this log lacks compared with a restore point, if anything. 'lost' means that it lacks only events
+   * which a later repair has dropped.
    */
   async lacks(point: Point): Promise<'events' | 'deletions' | 'lost' | undefined> {
     const tombstones = Math.min(point.tombstones, this.point.tombstones)
@@ -96,9 +96,9 @@ export class Moment {
   }
 
   /**
-   * Returns whether this state log continues the one of a restore point. A state log has no link to the one that it
-   * replaced. So a different one is accepted if it was created after the point, or if it is the newer of the two and
-   * this directory held the last lease.
+   * Returns whether this state log continues the state log of a restore point. If both have the same id, their chain
+   * hashes decide. But a state log has no link to the one that it replaced. So one with another id is accepted if it
+   * was created after the point, or if it is the newer of the two and this directory held the last lease.
    */
   async hasValuesOf({ state: other, at }: Point, wasHolder: boolean): Promise<boolean> {
     const { state: own } = this.point
@@ -113,7 +113,7 @@ export class Moment {
     return ours.createdUs > at * 1000 || (wasHolder && isNewer)
   }
 
-  /** Whether this is the state log of a restore point, so that `hasValuesOf()` has a proof and need not rely on times. */
+  /** Whether the restore point has the same state log or none, so that `hasValuesOf()` need not rely on times. */
   hasStateLogOf({ state: other }: Point): boolean {
     const { state: own } = this.point
     return other === undefined || (own !== undefined && stateLogOf(own).id === stateLogOf(other).id)

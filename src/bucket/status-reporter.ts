@@ -1,4 +1,4 @@
-// The uploader's status, and the problems of its tasks. Several can fail at once, and only the gravest is reported.
+// Tracks the uploader's status and the problems of its tasks. If several tasks fail, the most serious is reported.
 import type { ErrorData } from '../base/error-data.js'
 import { isBucketConflict } from '../base/errors.js'
 import type { UploadStatus } from './status.js'
@@ -58,7 +58,7 @@ export class StatusReporter {
     this.update({ position, hasHeld: true })
   }
 
-  /** Notes that everything uploaded so far is confirmed. That is reported later, together with the outcome of the round. */
+  /** Marks everything uploaded so far as confirmed. The change is reported later, with the outcome of the round. */
   confirmedLease(): void {
     this.#progress = { ...this.#progress, confirmed: this.#progress.position }
   }

@@ -18,10 +18,10 @@ export interface UploadStatus {
   readonly isBehind: boolean
   /** The number of the last completed purge. */
   readonly purged: number
-  /** The removals that no restore point has any more: see `removalMark()`. Undefined until the lease is held. */
+  /** The removal mark as of the last complete purge: see `removalMark()`. Undefined until the lease is held. */
   readonly purgedMark?: string | undefined
   readonly problem: ErrorData | undefined
-  /** Whether that problem holds up uploads. A lost cold segment or undeleted garbage does not. */
+  /** Whether `problem` blocks uploads. A lost cold segment or undeleted garbage does not. */
   readonly isBlocked: boolean
 }
 

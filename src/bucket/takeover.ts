@@ -1,10 +1,11 @@
-// Overrides a prefix's objections to a directory, once. The permit is part of the lease, and ends with the next manifest.
+// Implements `tetralog takeover`, which lets a directory override a prefix's objections once. It stores a permit in the
+// lease, and the next manifest invalidates that permit.
 import { PrefixCheck, type PrefixClaim } from './admission.js'
 import type { BucketHistory } from './history.js'
 import { type BucketLease, HeldLease } from './lease.js'
 import type { Moment } from './source.js'
 
-/** `before` must be free. Returns what is at stake, which is nothing if the prefix accepts the directory anyway. */
+/** The lease `before` must be free. Returns the problem of each objection, so none if the directory is accepted. */
 export async function takeOver(
   history: BucketHistory,
   claim: PrefixClaim,

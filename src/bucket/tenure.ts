@@ -32,16 +32,16 @@ import type { Moment } from './source.js'
 /** Matches the name of a log segment that a compaction has rewritten. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
 
-/** The time that a manifest allows for offloading, unless its own upload took longer. */
+/** The minimum time that each manifest allows for offloading. */
 const OFFLOAD_MS = 10_000
 
-/** What a compaction asks of the bucket. See `removalMark()` for the marks. */
+/** A compaction's request to purge the bucket. See `removalMark()` for the marks. */
 export interface Purge {
-  /** It increases with each purge. */
+  /** Identifies the request. Each purge has a greater number than the previous one. */
   readonly number: number
-  /** Whether to end the earlier restore points even if nothing has been removed. */
+  /** Whether to delete the earlier restore points even if the store has removed no data. */
   readonly isForced: boolean
-  /** The store's current mark, or undefined if removed data may stay for `historyMs`. */
+  /** The store's current removal mark, or undefined if removed data may stay in the bucket for `historyMs`. */
   readonly mark?: string | undefined
   /** Equals `mark` if the local files no longer have any of the removed data, and is undefined otherwise. */
   readonly purgedMark?: string | undefined
@@ -49,10 +49,10 @@ export interface Purge {
 
 /** A store that wants to become the bucket's writer. */
 export interface WriterCandidate extends LeaseWaitOptions, PrefixClaim {
-  /** The random part of the lease's id. It stays the same until a tenure has begun. */
+  /** The random part of the lease's id. All attempts use the same suffix until a tenure has begun. */
   readonly leaseSuffix: string
   readonly given: GivenSettings
-  /** The settings that its directory has recorded. */
+  /** The settings that the store's directory has recorded. */
   readonly recordedSettings: RecordedSettings
   /** The `purgedMark` for the first manifest, if the prefix has no history yet. */
   readonly firstMark: string | undefined
@@ -74,7 +74,7 @@ export class Tenure {
   /** The settings that the store had when the lease was taken. */
   readonly adoptedSettings: RecordedSettings
   /** Set if the last manifest names a cold segment whose object is gone. */
-  loss: Error | undefined
+  coldSegmentLoss: Error | undefined
   readonly #bucket: Bucket
   readonly #history: BucketHistory
   readonly #candidate: WriterCandidate
@@ -88,7 +88,7 @@ export class Tenure {
   readonly #handovers: readonly string[]
   #newest: KeyedManifest | undefined
   /**
-   * The last manifest that the history has to keep. The manifests of the following hour only make a restore shorter, so
+   * The newest manifest that the history has to keep. The manifests of the following hour only speed up a restore, so
    * each of them replaces the previous one. If all were kept, their total size would grow with the square of the number
    * of segments.
    */
@@ -99,7 +99,7 @@ export class Tenure {
   #comparedAt = 0
   /** The key of an object that was found to be missing. It is set until a manifest lists the replacement. */
   #missingKey: string | undefined
-  /** An object whose replacement is in a manifest. The repair is announced once the lease has been confirmed. */
+  /** The key of a missing object that has been uploaded again. A warning is given once the lease is confirmed. */
   #repairedKey: string | undefined
   #purgedMark: string | undefined
   /** The number of the latest purge that has ended the earlier restore points. */
@@ -116,7 +116,7 @@ export class Tenure {
     const wasWriter = directory === holder.directory
     this.adoptedSettings = laterSettings(candidate.recordedSettings, ofBucket, wasWriter)
     const settings = settingsAfter(this.adoptedSettings, given)
-    // A command must not apply the default, because a service of an earlier release may keep more without recording it.
+    // A command must not apply the default: a service of an earlier release may keep a longer, unrecorded history.
     const historyMs = settings.historyMs ?? (given.isCommand ? undefined : DEFAULT_HISTORY_MS)
     this.#settings = { ...settings, historyMs }
     this.#historyMs = historyMs ?? Number.POSITIVE_INFINITY
@@ -142,9 +142,10 @@ export class Tenure {
       const isOwn = lease === undefined || lease.directory === holder.directory
       if (!isOwn) candidate.onOtherWriter()
       await withAdmission(history, candidate, lease, async (admission, moment) => {
-        // A store accepts writes while it waits for a lease of its own directory, so a stale snapshot has to be refused
-        // at once. So has an outdated directory, whose update would otherwise wait for the same lease again.
-        if (!isWaiting || isOwn || admission.isOutdated(moment)) await admission.refuse(moment)
+        // A store accepts writes while it waits for its own directory's lease, so a stale snapshot is refused before
+        // the wait. An outdated directory is refused early too, or its update would wait for the same lease again.
+        if (!isWaiting || isOwn || admission.isOutdated(moment))
+          await admission.throwIfRefused(moment)
       })
     }
     let early: Promise<void> | undefined
@@ -157,12 +158,12 @@ export class Tenure {
         candidate.onWait?.(reason, mayBeOwn)
       },
     })
-    // Check before taking the lease, so that a stale copy displaces nobody.
+    // Check before taking the lease, so that a stale copy does not displace the rightful writer.
     await check(before)
     const lease = await HeldLease.take(bucket, holder, before, signal, leaseSuffix)
     try {
       return await withAdmission(history, candidate, before, async (admission, moment) => {
-        await admission.refuse(moment)
+        await admission.throwIfRefused(moment)
         const tenure = new Tenure(bucket, lease, candidate, admission)
         await tenure.#files.adopt(admission.head?.manifest.files ?? [], moment)
         const warning = admission.warning()
@@ -192,7 +193,8 @@ export class Tenure {
   needsManifest(moment: Moment): boolean {
     const { sealedMs, manifestMs } = this.#candidate.times
     if (this.clock.jumps !== this.#base?.jumps) return true
-    const isOutdated = this.increments.next !== this.#newest?.next || this.loss !== undefined
+    const isOutdated =
+      this.increments.next !== this.#newest?.next || this.coldSegmentLoss !== undefined
     if (now() - this.#writtenAt >= manifestMs && isOutdated) return true
     if (now() - this.#comparedAt < sealedMs) return false
     if (this.#files.differFrom(moment)) return true
@@ -204,7 +206,7 @@ export class Tenure {
     return this.#purgedMark
   }
 
-  /** Returns whether a compaction has rewritten segments that no manifest lists yet. A repair could not fetch those. */
+  /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
   lacksRewritten(moment: Moment): boolean {
     const listed = new Map(this.#newest?.files.map(({ name, salt }) => [name, salt]))
     return moment
@@ -213,9 +215,9 @@ export class Tenure {
   }
 
   /**
-   * Uploads a manifest for a moment, whose increments must all have been sent. If a `purge` has something to remove, its
-   * first manifest has no parent, which ends all earlier restore points. Returns the segments that may leave the disk
-   * once the lease is confirmed.
+   * Uploads a manifest for a moment, whose increments must all have been sent. If a `purge` has something to remove,
+   * its first manifest has no parent, which ends all earlier restore points. Returns the segments that may leave the
+   * disk once the lease is confirmed.
    */
   async putManifest(
     moment: Moment,
@@ -228,8 +230,8 @@ export class Tenure {
     await this.#findMissing(moment)
     await this.#files.upload(moment, signal)
     const batch = new OffloadBatch(moment)
-    // The first manifest does no offloading, because increments are waiting for it. Later ones allow it at least as
-    // much time as the upload took, so that it keeps up.
+    // The first manifest offloads nothing, because increments are waiting for it. Later manifests allow offloading at
+    // least twice the time that their upload took, so that offloading keeps up with new segments.
     if (localBytes !== undefined && this.#newest !== undefined)
       await batch.prepare(
         this.#bucket,
@@ -285,13 +287,13 @@ export class Tenure {
     const coldKeys = new Set(cold.map(({ name }) => this.#files.get(name)?.objects[0]?.key))
     const lost = [...missing].find((key) => coldKeys.has(key))
     const replaceable = [...missing].find((key) => !coldKeys.has(key))
-    this.loss = lost === undefined ? undefined : lostObject(this.#bucket, lost)
+    this.coldSegmentLoss = lost === undefined ? undefined : lostObject(this.#bucket, lost)
     if (replaceable === undefined) return
-    this.#files.forget(missing)
+    this.#files.markLost(missing)
     this.#missingKey = replaceable
   }
 
-  /** Notes that a moment has been uploaded. The next renewal or release of the lease stores that. */
+  /** Records that a moment has been uploaded. The next renewal or release stores this in the lease. */
   noteUploaded({ point }: Moment): void {
     const span = { manifest: (this.#newest as KeyedManifest).key, end: this.increments.next }
     Object.assign(this.lease.inherited, { end: { point, span }, permit: undefined })
@@ -316,7 +318,7 @@ export class Tenure {
     if (this.#replaced.length > 0) void this.collector.delete({ keys: this.#replaced.splice(0) })
   }
 
-  /** Whether the last garbage collection was at least this many of its usual intervals ago. */
+  /** Whether at least `periods` collection intervals have passed since the last garbage collection. */
   isCollectionDue(periods = 1): boolean {
     const [historyMs, { times }] = [this.#historyMs, this.#candidate]
     if (historyMs === Number.POSITIVE_INFINITY) return false

@@ -1,4 +1,5 @@
-/** The intervals of the backup, in milliseconds. They affect only waiting times, never safety. */
+// The intervals of the backup, in milliseconds. They affect only waiting times, never safety.
+
 export interface Times {
   /** The time between renewals of a lease. */
   readonly renewMs: number

@@ -51,7 +51,7 @@ export interface UploaderHooks {
   warn(message: string): void
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
-  /** Awaited before a moment is pinned. The returned function is called if a manifest of that moment is confirmed. */
+  /** Awaited before a moment is pinned. The returned function is called once a manifest of that moment is confirmed. */
   beforePinning(): Promise<() => void>
 }
 
@@ -59,7 +59,7 @@ const NOT_FAILED = { count: 0, until: 0 }
 /** How long closing waits for garbage to be deleted. */
 const CLOSING_COLLECTION_MS = 5000
 
-/** A call of `upload()`. It resolves after a round with at least this number, or after any round that confirms this position. */
+/** A waiting `upload()` call. It resolves after the round `round` or a later one, or once `position` is confirmed. */
 interface UploadRequest {
   readonly round: number
   readonly position: number
@@ -93,10 +93,10 @@ export class Uploader {
    * manifest describes that round's moment. The promise never rejects.
    */
   #background: Promise<void> | undefined
-  /** How often in a row the background work has failed, and when it may be retried. */
+  /** The number of consecutive failures of the background work, and when it may be retried. */
   #failed = NOT_FAILED
   #purge: Purge | undefined
-  /** The number of the last purge for which this tenure has searched for garbage. The deletions may still be running. */
+  /** The number of the last purge for which this tenure has searched for garbage. Deletion may still be running. */
   #collectedPurge = 0
   /** Whether closing waits for a manifest of rewritten segments. */
   #awaitsManifest = false
@@ -126,7 +126,7 @@ export class Uploader {
     this.#rounds = new Task({
       keeps: 'process',
       backoff: [settings.times.retryMs / 8, settings.times.retryMs],
-      // A caller who came during the failed round gets an attempt of its own at once.
+      // Retry at once for a call that arrived during the failed round, so that it gets an attempt of its own.
       onFailure: () => (this.#uploads.size > 0 || this.#isClosing ? 0 : undefined),
     })
     this.started = this.#starting.add()
@@ -149,7 +149,7 @@ export class Uploader {
     return this.#await(this.#purges, purge.number)
   }
 
-  /** Uploads what is left, and releases the lease. It gives up at the first failure. */
+  /** Uploads what is left, and releases the lease. A failed upload is not retried. */
   close(): Promise<void> {
     this.#isClosing = true
     this.#rounds.wake()
@@ -195,7 +195,7 @@ export class Uploader {
     await this.#background
     if ((this.#duePurge || this.#awaitsManifest) && this.#reporter.blockingProblem === undefined)
       return false
-    // The next start deletes the rest.
+    // Any garbage that is left after this timeout is deleted when the store is next opened.
     await within(CLOSING_COLLECTION_MS, tenure.collector.settled(), undefined)
     return true
   }
@@ -239,10 +239,10 @@ export class Uploader {
         await tenure.confirm()
         this.#reporter.confirmedLease()
       }
-      this.#note('round', undefined, tenure)
+      this.#recordOutcome('round', undefined, tenure)
       this.#uploads.resolve(isServed)
     } catch (thrown) {
-      const error = this.#note('round', thrown, tenure)
+      const error = this.#recordOutcome('round', thrown, tenure)
       this.#starting.reject(() => error)
       this.#reject(error, isServed)
       if (this.#isClosing) this.#rounds.stop()
@@ -267,13 +267,13 @@ export class Uploader {
       hasHeld: this.#reporter.progress.hasHeld,
       recordedSettings: this.#reporter.progress.adoptedSettings ?? this.#settings.recordedSettings,
       leaseSuffix: this.#leaseSuffix,
-      // After being displaced, wait even for a lease under this lock. The image of a running machine has the same one,
-      // and the two would keep taking the lease from each other.
+      // After being displaced, wait even for a lease that was taken under this directory's lock. A clone of a running
+      // machine has the same boot id and lock, and the two stores would keep taking the lease from each other.
       own: this.#wasDisplaced ? undefined : holder,
       signal: waiting.signal,
       onWait: (reason, mayBeOwn) => {
         this.#hooks.onWait(reason, mayBeOwn)
-        // After a power cut, even closing waits for the lease, or a program that runs briefly would never upload again.
+        // After a power cut, even closing waits for the lease, or a short-lived program would never upload again.
         if (mayBeOwn && !isBucketConflict(this.#reporter.blockingProblem)) return
         if (this.#isClosing) waiting.abort(closed())
         this.#reject(reason)
@@ -282,7 +282,7 @@ export class Uploader {
       warn: this.#hooks.warn,
       onOtherWriter: this.#hooks.onOtherWriter,
       onCollection: (thrown, own) => {
-        const error = this.#note('garbage', thrown, own)
+        const error = this.#recordOutcome('garbage', thrown, own)
         if (error !== undefined) this.#purges.reject(() => error)
       },
     })
@@ -297,7 +297,9 @@ export class Uploader {
     })
     this.#reporter.tookLease(tenure.adoptedPosition)
     this.#starting.resolve(() => true)
-    void tenure.lease.keep(times, tenure.signal, (error) => this.#note('lease', error, tenure))
+    void tenure.lease.keep(times, tenure.signal, (error) =>
+      this.#recordOutcome('lease', error, tenure),
+    )
     return tenure
   }
 
@@ -318,7 +320,7 @@ export class Uploader {
       const backlog = increments.backlogOf(moment)
       const isIdle =
         isNode && !isAwaited && typeof backlog === 'object' && backlog.hasOnlyHeartbeats
-      // The journal is pruned only as far as a backup reaches, so heartbeats are uploaded now and then.
+      // An idle node still uploads its heartbeats periodically, since the journal is pruned only up to a backup.
       if (
         isIdle &&
         now() - increments.sentAt < times.manifestMs &&
@@ -333,7 +335,7 @@ export class Uploader {
         await this.#background
         batch = await putManifest(tenure.signal)
         increments.startAfter(moment)
-        this.#note('loss', tenure.loss, tenure)
+        this.#recordOutcome('loss', tenure.coldSegmentLoss, tenure)
       } else if (backlog !== 'none') await increments.send(moment, backlog)
       tenure.noteUploaded(moment)
       this.#reporter.update({ position: moment.point.log.events - 1, completeAt, isBehind: false })
@@ -343,7 +345,7 @@ export class Uploader {
       this.#inBackground(tenure, async (signal) => {
         try {
           batch ??= await putManifest(signal)
-          this.#note('loss', tenure.loss, tenure)
+          this.#recordOutcome('loss', tenure.coldSegmentLoss, tenure)
           await tenure.confirmManifest()
           onConfirmed()
           await batch.commit(signal)
@@ -380,7 +382,7 @@ export class Uploader {
     const done = work(tenure.signal).then(
       () => {
         this.#failed = NOT_FAILED
-        this.#note('manifest', undefined, tenure)
+        this.#recordOutcome('manifest', undefined, tenure)
       },
       (thrown: unknown) => {
         // Back off, because every attempt adds a manifest to the bucket.
@@ -389,7 +391,7 @@ export class Uploader {
         const isUrgent = this.#duePurge !== undefined || this.#settings.localBytes !== undefined
         const pause = backoffMs(count + 1, [retryMs, isUrgent ? sealedMs : manifestMs])
         this.#failed = { count: count + 1, until: now() + pause }
-        const error = this.#note('manifest', thrown, tenure)
+        const error = this.#recordOutcome('manifest', thrown, tenure)
         this.#purges.reject(() => error)
       },
     )
@@ -407,8 +409,8 @@ export class Uploader {
   /**
    * Records the outcome of a task, and ends the tenure if the lease is lost. Returns the error to pass on to callers.
    */
-  #note(task: UploaderJob, thrown: unknown, tenure: Tenure | undefined): unknown {
-    // A task that fails after its tenure has ended fails for the same reason.
+  #recordOutcome(task: UploaderJob, thrown: unknown, tenure: Tenure | undefined): unknown {
+    // If the tenure has ended, that is why the task has failed, so return the reason for the end.
     if (tenure?.signal.aborted) return tenure.signal.reason
     const error = thrown instanceof LeaseVanished ? this.#vanished() : fromNative(thrown)
     if (error === undefined) this.#reporter.succeeded(task)

@@ -30,7 +30,7 @@ export async function sha256(bytes: Uint8Array): Promise<string> {
 
 export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 
-/** A rejection handler for an object that the caller can do without, if it is missing or damaged. */
-export function unlessMissing(error: unknown): undefined {
+/** A rejection handler that returns undefined if an object is missing or damaged, and rethrows other errors. */
+export function ignoreMissing(error: unknown): undefined {
   if (bucketReason(error) !== 'missing') throw error
 }

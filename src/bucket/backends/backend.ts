@@ -12,13 +12,13 @@ export interface BackendCall {
 /** A back end's error messages are shown to users, so they must not contain secrets. */
 export interface Backend {
   /**
-   * Whether to start a second attempt while the first is silent. That helps if one connection can hang while others
-   * work.
+   * Whether to start a second attempt while the first makes no progress. This helps if one connection can hang while
+   * others work.
    */
   readonly hedges: boolean
   readonly server?: ServerTraits
   put(key: string, body: Uint8Array, call: BackendCall): Promise<void>
-  /** A range is never empty. Throws `TooLarge` for an object over the maximum. */
+  /** A range is never empty. Throws `ObjectTooLarge` if a whole object has more bytes than `extent` allows. */
   get(key: string, extent: ReadExtent, call: BackendCall): Promise<Buffer | undefined>
   /** The keys may come in any order, and more than once. */
   list(prefix: string, call: BackendCall, visit: PageVisitor, pageKeys?: number): Promise<void>

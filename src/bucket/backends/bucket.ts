@@ -11,19 +11,19 @@ export interface ByteRange {
 /** What to read of an object: a range, or all of it if it has at most this many bytes. */
 export type ReadExtent = ByteRange | number
 
-/** The maximum size of a lease, a probe, or a response that has no object. */
+/** The maximum size of a lease, a probe, or a response that does not contain an object. */
 export const SMALL_OBJECT_BYTES = 64 * 1024
 
 /** Receives one page of a listing, and returns whether the listing should continue. */
 export type PageVisitor = (keys: readonly string[]) => boolean | Promise<boolean>
 
-/** What a server's responses have shown about it. */
+/** What is known about a server from its responses. */
 export interface ServerTraits {
-  /** Its clock minus this thread's monotonic one. */
+  /** The server's clock minus this thread's monotonic clock. */
   clockOffset?: number
-  /** Its clock minus this machine's wall clock. */
+  /** The server's clock minus this machine's wall clock. */
   wallClockOffset?: number
-  /** Whether it keeps replaced and deleted objects, or may do so. */
+  /** Whether the server keeps, or may keep, old versions of replaced and deleted objects. */
   keepsVersions?: boolean
 }
 
@@ -42,8 +42,8 @@ export interface Bucket {
   /** Stores an object atomically and durably. `body` is not copied, so never change or transfer it afterwards. */
   put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void>
   /**
-   * Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. An object
-   * that is too large counts as damaged, so the call rejects as 'missing'.
+   * Resolves with undefined if there is no such object. A range beyond its end is truncated, possibly to no bytes. An
+   * object that is too large counts as damaged, so the call rejects as 'missing'.
    */
   get(key: string, extent: ReadExtent, signal?: AbortSignal): Promise<Buffer | undefined>
   /** Resolves with all keys that begin with `prefix`, sorted by their UTF-8 bytes. Only a probe sets `pageKeys`. */
@@ -53,7 +53,7 @@ export interface Bucket {
    * order, and some may come twice. `visit` may delete the objects of its page.
    */
   scan(prefix: string, visit: PageVisitor, signal?: AbortSignal): Promise<void>
-  /** Resolves with the time since an object was put, by the clock of a folder's file system. Other buckets give undefined. */
+  /** Resolves with an object's age by the clock of a folder's file system, or with undefined for other buckets. */
   ageOf(key: string, signal?: AbortSignal): Promise<number | undefined>
   /** A missing object is not an error. */
   delete(key: string, signal?: AbortSignal): Promise<void>

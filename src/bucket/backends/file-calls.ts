@@ -6,21 +6,21 @@ import { perProcess } from '../../base/platform.js'
 const MAX_RUNNING = 2
 
 const thread = perProcess(() => ({
-  /** The running calls of all its buckets. */
+  /** The running calls of all buckets in this thread. */
   calls: new Set<Promise<unknown>>(),
   isEnding: false,
-  /** It keeps its waiters from being collected, because Node.js warns when that closes their files. */
+  /** Never settles. It keeps its waiters from being garbage collected, which would close their files with a warning. */
   never: new Promise<never>(() => {}),
 }))
 
-/** Prepares this thread for termination. It resolves when the running calls have returned, and later ones never start. */
+/** Prepares this thread for termination. Resolves when the running calls have returned. Later calls never start. */
 export async function endFileCalls(): Promise<void> {
   thread.isEnding = true
   await Promise.allSettled(thread.calls)
 }
 
 function start<T>(call: () => Promise<T>): Promise<T> {
-  // A rejection would be reported to the program as a problem of the bucket.
+  // The call hangs instead of rejecting, because the program would see a rejection as a problem of the bucket.
   if (thread.isEnding) return thread.never
   const running = call()
   thread.calls.add(running)

@@ -68,7 +68,7 @@ export class FolderBackend implements Backend {
   readonly #writing = new Set<string>()
   #hasExisted = false
   #isRootSynced = false
-  /** The root's device and inode, to notice if an empty folder takes its place, as a mount point does when its disk goes. */
+  /** The root's device and inode. They change if its disk is unmounted, which leaves an empty folder in its place. */
   #identity: string | undefined
 
   constructor(root: string) {
@@ -127,7 +127,7 @@ export class FolderBackend implements Backend {
     await this.#retry(call, (io) => this.#checkRoot(io))
   }
 
-  /** Only the increments can be too many to read at once, which is faster. */
+  /** Reading a folder at once is faster, so only `increments/`, which can be very large, is read in pages. */
   async *#entriesOf(folder: string, call: BackendCall): AsyncGenerator<readonly Dirent[]> {
     const path = join(this.#root, folder)
     if (folder !== 'increments/') {
@@ -257,9 +257,9 @@ export class FolderBackend implements Backend {
   }
 
   /**
-   * Removes the temporary files that a crash or an outage has left, because they may hold data that a purge must remove.
-   * Every purge deletes some object, and only the holder of the lease does. If another client is still writing such a
-   * file, it retries its put.
+   * Removes the temporary files that a crash or an outage has left, because they may hold data that a purge must
+   * remove. `delete()` calls this, because every purge deletes some object, and only the lease's holder deletes. If
+   * another client is still writing such a file, that client retries its put.
    */
   async #removeAbandoned(io: Io): Promise<void> {
     for (const name of await io(() => readdir(this.#root))) {

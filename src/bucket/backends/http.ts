@@ -26,16 +26,16 @@ export interface HttpResponse {
 /** S3 closes idle connections after a few seconds. Closing them first avoids sending a request on a closed one. */
 const IDLE_MS = 4000
 /**
- * A larger body waits for "100 Continue". A server that rejects it midway may reset the connection, which loses the
- * reason.
+ * A larger body is sent only after "100 Continue". If a server rejects a body midway, it may reset the connection, and
+ * its error response is then lost.
  */
 const SMALL_BODY_BYTES = 256 * 1024
-/** Some servers never send "100 Continue". */
+/** How long to wait for "100 Continue", which some servers never send. */
 const CONTINUE_MS = 1000
 const PIECE_BYTES = 64 * 1024
 /** The capacity of the system's send buffer. These bytes appear sent, but may take long to cross a slow network. */
 const BUFFERED_BYTES = 4 * 1024 * 1024
-/** Buffers fill up at once. Only a write that completes later than this proves that the server is receiving. */
+/** Early writes only fill the send buffer. A write that completes after this time shows that the server is reading. */
 const FILLING_MS = 500
 const MAX_ERROR_BYTES = 64 * 1024
 
@@ -147,7 +147,7 @@ async function download(
   return whole?.subarray(0, done) ?? Buffer.concat(chunks)
 }
 
-/** Reads a range from a server that has ignored it, and sends the whole object. */
+/** Extracts a range from the response of a server that has ignored the `Range` header, and sends the whole object. */
 async function cutRange(
   response: IncomingMessage,
   { offset, length }: ByteRange,

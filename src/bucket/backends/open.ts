@@ -13,7 +13,7 @@ import { ObjectTooLarge, Refusal, withRetries } from './retries.js'
 /** The limit on the keys of a listing that is held in memory as a whole. */
 const MAX_KEYS_BYTES = 1024 * 1024 * 1024
 
-/** Opens a bucket without making a request. Its calls give up after `silenceMs` without progress. */
+/** Opens a bucket without making a request. Its calls time out after `silenceMs` without progress. */
 export async function openBucket(location: BucketLocation, silenceMs = 10_000): Promise<Bucket> {
   try {
     return new RetryingBucket(location.label, await backendOf(location, silenceMs), silenceMs)

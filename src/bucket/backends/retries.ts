@@ -52,9 +52,7 @@ interface RunningAttempt {
   allowedTicks: number
 }
 
-/**
- * Runs an operation with retries. Rejects with a `Refusal`, the signal's reason, or the last failure when it gives up.
- */
+/** Retries an operation. Rejects with a `Refusal`, the signal's reason, or the last failure after the timeout. */
 export function withRetries<T>(operation: Operation<T>, settings: RetrySettings): Promise<T> {
   const { silenceMs, signal, hedges } = settings
   return new Promise((resolve, reject) => {

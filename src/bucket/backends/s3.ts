@@ -25,11 +25,11 @@ import {
 
 /** Hashing this much blocks the thread for a few milliseconds. */
 const HASHED_AT_ONCE = 1024 * 1024
-/** The date of a response that took longer is too old to set a clock by. */
+/** The `Date` header of a response that took longer than this is too old for estimating the server's clock. */
 const PROMPT_MS = 2000
 /** A page has 1000 keys of up to 1024 bytes, which may be escaped. */
 const MAX_PAGE_BYTES = 16 * 1024 * 1024
-/** A long history has millions of increments. */
+/** The limit on the pages of one listing. It is high, because a long history has millions of increments. */
 const MAX_PAGES = 100_000
 
 export async function openS3(location: S3Location): Promise<Backend> {
@@ -177,7 +177,7 @@ class S3Backend implements Backend {
   }
 
   #learnFrom({ headers }: HttpResponse, method: string, tookMs: number): void {
-    // The date is rounded down to a second, and that of a response from a cache is old.
+    // The header is rounded down to a second, so take the latest possible time. A cached response has an old date.
     const date = Date.parse(headers.date ?? '') + 1000
     if (date > 0 && tookMs < PROMPT_MS && headers.age === undefined)
       Object.assign(this.server, { clockOffset: date - now(), wallClockOffset: date - dateNow() })

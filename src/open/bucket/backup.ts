@@ -14,7 +14,7 @@ import { within } from '../../base/loop/time.js'
 import { dateNow, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { RecordedSettings } from '../../bucket/format.js'
-import { lossesOf, settingsAfter } from '../../bucket/recorded-settings.js'
+import { lostSafeguards, settingsAfter } from '../../bucket/recorded-settings.js'
 import { firstStatus, type UploadStatus } from '../../bucket/status.js'
 import type { Purge } from '../../bucket/tenure.js'
 import { isVault } from '../../features/encryption/vault.js'
@@ -38,7 +38,7 @@ import { type BucketSettings, settingsIn } from './options.js'
 import type { UploadSettings } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-/** Starts the backup of a store that was opened for writing, and then its retention rules. Closes the store if that fails. */
+/** Starts the backup of a writable store, and then its retention rules. Closes the store if either fails. */
 export async function beginBackup(
   context: EmbeddedContext,
   settings: BucketSettings | undefined,
@@ -49,7 +49,7 @@ export async function beginBackup(
     await removeLeftoverStage(directory)
     if (settings !== undefined) context.bucket = await ThreadBackup.start(context, settings, signal)
     else if (existsSync(join(directory, BUCKET_FILE))) await warnWithoutBucket(directory)
-    // The rules come last, so that they change nothing in a directory that is about to be refused or brought up to date.
+    // Retention starts last, so that it changes nothing in a directory that is about to be refused or updated.
     context.retention.begin()
   } catch (error) {
     await closeStore(context).catch(() => {})
@@ -68,7 +68,10 @@ async function warnWithoutBucket(directory: string): Promise<void> {
   )
 }
 
-/** Returns the record of a store that is opened with a URL. It keeps its own URL until the new prefix has accepted it. */
+/**
+ * Returns the record for a store that is opened with `url`. A record keeps the URL of its last prefix until the new
+ * prefix has accepted the store. If the store returns to its former prefix, it resumes any purge that is due there.
+ */
 function recordFor(url: string, found: BucketRecord | undefined): BucketRecord {
   if (!found?.url || found.isPending) return { purge: false, ...found, url, isPending: true }
   const { former } = found
@@ -76,7 +79,7 @@ function recordFor(url: string, found: BucketRecord | undefined): BucketRecord {
   return owed ? withPurge(found, !former.isRoutine) : found
 }
 
-/** Returns what the record becomes once a prefix has accepted its store. */
+/** Returns the updated record for a store that the prefix `accepted` has accepted. */
 function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
   const { url, purge, isRoutine } = record
   const moved = url !== accepted && { origin: undefined, former: { url, purge, isRoutine } }
@@ -99,8 +102,8 @@ class ThreadBackup implements BucketBackup {
   #isStarted = false
   /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
-  /** The warnings about dropped settings that have been given. The bucket's record would usually repeat them. */
-  readonly #losses = new Set<string>()
+  /** The warnings about dropped settings so far. Both the directory's and the bucket's settings can cause each one. */
+  readonly #settingsWarnings = new Set<string>()
   #compactions = 0
   #purges = 0
   #closingMs = FOREVER_MS
@@ -134,7 +137,7 @@ class ThreadBackup implements BucketBackup {
     }
     const backup = new ThreadBackup(context, location, start, recordFor(url, found))
     const worker = backup.#worker
-    // A crash is like any other outage of the bucket. The supervisor reports it, and starts a new thread.
+    // A crash of the thread counts as an outage of the bucket. The supervisor reports it, and starts a new thread.
     const started = worker.link
       .call('start', start)
       .catch((error: unknown) => worker.hasCrashed || Promise.reject(error))
@@ -173,12 +176,12 @@ class ThreadBackup implements BucketBackup {
     this.#worker = this.#startThread()
   }
 
-  /** Applies this process's settings to the recorded ones, and warns of what the store loses. Returns whether any has changed. */
+  /** Applies this process's settings to the recorded ones, and warns of lost safeguards. Returns true on a change. */
   #adopt(recorded: RecordedSettings): boolean {
     const [before, { given }] = [this.#record, this.#settings]
-    for (const loss of lossesOf(recorded, given, this.#location.label)) {
-      if (!this.#losses.has(loss)) warn('TETRALOG_SETTINGS', loss)
-      this.#losses.add(loss)
+    for (const loss of lostSafeguards(recorded, given, this.#location.label)) {
+      if (!this.#settingsWarnings.has(loss)) warn('TETRALOG_SETTINGS', loss)
+      this.#settingsWarnings.add(loss)
     }
     this.#record = { ...before, ...settingsAfter(recorded, given) }
     return stringifyJson(this.#record) !== stringifyJson(before)
@@ -196,7 +199,7 @@ class ThreadBackup implements BucketBackup {
     )
   }
 
-  /** Replaces the thread if it has failed, and rejects when it next does. To the bucket this is a restart after a crash. */
+  /** Replaces the thread if it has failed, and rejects at its next failure. To the bucket this looks like a restart. */
   async #supervise(): Promise<never> {
     if (this.#supervisor.problem !== undefined) {
       void this.#worker.end()
@@ -211,13 +214,13 @@ class ThreadBackup implements BucketBackup {
 
   #onThreadFailure(failure: ErrorData): void {
     const { localBytes } = this.#settings
-    // Nothing offloads for now, so a compaction must not wait for that.
+    // Offloading stops until the thread is replaced, so tell the engine that a compaction must not wait for it.
     if (localBytes !== undefined)
       this.#context.addon.noteOffloading(localBytes, {
         reason: 'unreachable',
         message: failure.message,
       })
-    // A conflict still blocks writes, so it stays the problem.
+    // A conflict still blocks writes, so keep reporting the conflict instead of the thread's failure.
     const problem = isBucketConflict(this.#status.problem) ? this.#status.problem : failure
     this.#report({ ...this.#status, isBehind: true, isBlocked: true, problem })
   }
@@ -291,7 +294,7 @@ class ThreadBackup implements BucketBackup {
 
   async owedPurge(): Promise<'pending' | 'deferred' | undefined> {
     if (this.#record.purge && !this.#isPurged) return 'pending'
-    // An earlier writer may have deferred a purge, so the marks decide, and not this writer's option.
+    // Compare the marks even without `deferPurge`, because an earlier writer may have deferred a purge.
     const mark = await removalMark(this.#context)
     const isPurged = mark !== undefined && mark === this.#status.purgedMark
     return isPurged && !this.#record.deferPurge ? undefined : 'deferred'
@@ -304,7 +307,7 @@ class ThreadBackup implements BucketBackup {
 
   #report(status: UploadStatus): void {
     const { adoptedSettings } = status
-    // A store can open before its bucket has answered.
+    // The store may have opened before the bucket responded, in which case the bucket's settings are adopted here.
     if (this.#isStarted && adoptedSettings && !this.#status.adoptedSettings)
       this.#recording
         .run(() => (this.#adopt(adoptedSettings) ? this.#write({}) : undefined))

@@ -18,7 +18,7 @@ export async function leaseHolderOf(path: string): Promise<Holder> {
   return { directory, boot, lock: `${dev}:${ino}`, host: hostname() }
 }
 
-/** `record` is the directory's own, and `url` the prefix that it wants. */
+/** Describes the directory at `path` for the prefix `url`. `record` is the content of its file BUCKET. */
 export async function claimOf(
   path: string,
   record: BucketRecord | undefined,

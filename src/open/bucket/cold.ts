@@ -19,7 +19,7 @@ export interface DirectoryOptions extends NativeOptions {
   readonly bucket?: BucketSettings | undefined
 }
 
-function objectsIn(location: BucketLocation): { objects: NativeObjects; start(): void } {
+function coldObjectsOf(location: BucketLocation): { objects: NativeObjects; start(): void } {
   let worker: BucketWorker | undefined
   const start = (): void => {
     const { id } = objects
@@ -66,11 +66,11 @@ export async function openFiles(
   const open = (objects?: NativeObjects): Promise<NativeStore> =>
     options.readOnly ? openEngine(objects) : reportingSetAside(path, () => openEngine(objects))
   if (bucket === undefined) return open()
-  const { objects, start } = objectsIn(bucket.location)
+  const { objects, start } = coldObjectsOf(bucket.location)
   try {
     const engine = await open(objects)
-    // Start the thread now, so that the first cold read does not wait for it. appendSync() blocks this thread, and
-    // would prevent a later start.
+    // Start the thread now, so that the first cold read does not wait for it. It could not be started later while
+    // appendSync() blocks this thread.
     if (engine.hasCold || bucket.localBytes !== undefined) start()
     return engine
   } catch (error) {
@@ -86,7 +86,7 @@ export async function withObjects<T>(
   location: BucketLocation | undefined,
   work: (objects: NativeObjects | undefined) => Promise<T>,
 ): Promise<T> {
-  const objects = location && objectsIn(location).objects
+  const objects = location && coldObjectsOf(location).objects
   try {
     return await work(objects)
   } finally {

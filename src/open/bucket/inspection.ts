@@ -10,8 +10,8 @@ import { claimOf } from './claim.js'
 import { publicPoint, type RestoreControls, withThread } from './restore.js'
 
 /**
- * Restores the newest point as a new machine would, below the folder `scratch`, and removes the copy. The caller has
- * verified the store, and so has read its own cold segments.
+ * Tests the backup: restores its newest point below the folder `scratch`, as a new machine would, and removes the copy.
+ * The store's own cold segments are skipped, because the caller has read them while verifying the store.
  */
 export async function tryRestore(
   { path, info, integrity }: StoreContext,
@@ -35,7 +35,7 @@ export async function tryRestore(
   }).finally(() => rm(folder, { recursive: true, force: true }))
 }
 
-/** Returns why a prefix would refuse the store. Without `dryRun`, it then accepts the store at its next start. */
+/** Returns the prefix's objections to the store. Without `dryRun`, the prefix accepts the store at its next start. */
 export async function takeOverPrefix(
   { path, info, session }: StoreContext,
   location: BucketLocation,

@@ -50,7 +50,7 @@ export function bucketSettings(given: unknown, argument: string): BucketSettings
   }
 }
 
-/** Returns the settings that a directory has recorded. Invalid ones count as none. */
+/** Returns the settings in a directory's record, or none if they are invalid. */
 export const settingsIn = (record: BucketRecord | undefined): RecordedSettings =>
   record !== undefined && isRecordedSettings(record) ? record : {}
 

@@ -46,8 +46,8 @@ export async function refuseOtherPrefix(
 }
 
 /**
- * Records in which segments a repair has given up events, which their names no longer show after a compaction. Without
- * this record, the prefix may refuse the store although it has lost the same events.
+ * Records the segments from which a repair has dropped events, because their names no longer show this after a
+ * compaction. Without this record, the prefix could refuse the store even if the bucket has lost the same events.
  */
 export async function recordSalvaged(
   directory: string,

@@ -28,7 +28,7 @@ import { leaseHolderOf } from './claim.js'
 import { bucketSettings } from './options.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-/** The share of a restore's progress that stands for the download. The rest is verification. */
+/** The download's share of a restore's progress. The rest is verification. */
 const DOWNLOAD_SHARE = 0.8
 /** An `asOf` this large is a timestamp that was passed by mistake. */
 const MIN_TIMESTAMP_MS = 1e12
@@ -113,7 +113,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
       "is inside the store's directory, and would be lost with it: choose another disk",
     )
   if (!(await isVacant(path))) return
-  await refuseToForget(directory, location, options)
+  await requireBackupIfInterrupted(directory, location, options)
   const fill = async (job: RestoreJob): Promise<void> => {
     // Check before writing anything here, because another process may be about to create the store.
     if (!(await job.worker.link.call('hasBackup', options.create))) {
@@ -137,8 +137,8 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
   ).catch((error: unknown) => Promise.reject(fromSystem(directory, error)))
 }
 
-/** The remains of an interrupted update prove that there is a store, so an empty bucket must not start a new one. */
-async function refuseToForget(
+/** An interrupted restore or update proves that a store exists, so an empty bucket must not start a new store. */
+async function requireBackupIfInterrupted(
   directory: string,
   location: BucketLocation,
   controls: RestoreControls,

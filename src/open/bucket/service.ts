@@ -1,4 +1,5 @@
-// What a bucket's thread does for its parent. It uploads an open store, reads its cold segments, or restores a store.
+// The calls that a bucket's thread serves for its parent: uploading an open store, reading its cold segments, and
+// restoring a store.
 
 import { bucketError, closed, isBucketConflict } from '../../base/errors.js'
 import { Link, type LinkPort } from '../../base/loop/link.js'
@@ -35,7 +36,7 @@ import type { EntryId } from '../../log/calls.js'
 import { attach, type NativeStore } from '../../native/binding.js'
 import { askVault } from './vault-channel.js'
 
-/** An existing store waits this long for its bucket, and then opens without a reply. */
+/** An existing store waits this long for its bucket to respond, and then opens anyway. */
 const OPENING_MS = 2000
 const PROGRESS_MS = 100
 
@@ -45,7 +46,7 @@ export interface BucketParent {
   started(nothing: undefined): void
   /** Answers `finish`: the thread can be terminated. */
   finished(nothing: undefined): void
-  /** The backend has not loaded. Node.js never loads a module twice in one thread, so only a new one can try again. */
+  /** The back end has failed to load. Node.js loads a module only once per thread, so a retry needs a new thread. */
   unusable(nothing: undefined): void
   report(status: UploadStatus): void
   savedIndex(nothing: undefined): EntryId | undefined
@@ -60,7 +61,7 @@ export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
   readonly vaultChannel: string | undefined
 }
 
-/** The claim of a store that is open for reading. */
+/** The claim to a prefix of a store that is open read-only. */
 interface ReaderClaim extends PrefixClaim, Pick<UploadSettings, 'key' | 'store'> {}
 
 interface Takeover extends ReaderClaim {
@@ -89,12 +90,12 @@ export class BucketService {
    */
   async start({ key, vaultChannel, ...settings }: UploadSettings): Promise<void> {
     const link = this.#link
-    // A command does its work at once, so it has to know first whether it is refused.
+    // A command changes the store right after opening, so it must wait until the prefix has accepted the directory.
     let mustWait = settings.isCommand
     const hooks: UploaderHooks = {
       report: (status) => link.notify('report', status),
       warn: this.#warn,
-      // The directory is probably outdated, and a single write would keep it from being brought up to date.
+      // The directory is probably outdated, so opening waits: a single write would prevent its update.
       onOtherWriter: () => {
         mustWait = true
       },
@@ -148,7 +149,9 @@ export class BucketService {
     this.#stop.abort(closed())
   }
 
-  /** Whether there is anything to restore. If another store holds the lease, this waits for its first upload. */
+  /**
+   * Whether there is anything to restore. Without a manifest, this waits for the lease to be free, and checks again.
+   */
   async hasBackup(mayCreate: boolean): Promise<boolean> {
     const history = await this.#history()
     const { bucket, signal } = history
@@ -184,7 +187,7 @@ export class BucketService {
     return this.#lease.id
   }
 
-  /** Takes the lease like `takeLease()`, but only for a directory that is outdated. Otherwise it returns undefined. */
+  /** Like `takeLease()`, but returns undefined without holding the lease unless the directory is outdated. */
   async takeLeaseIfOutdated({ key, store, ...claim }: ReaderClaim): Promise<string | undefined> {
     const history = await this.#history()
     const engine = this.#attach(key)
@@ -198,7 +201,7 @@ export class BucketService {
     try {
       if (!(await isOutdated())) return undefined
       const lease = await this.takeLease(claim.holder)
-      // A takeover may have changed the history while this waited for the lease.
+      // Check again, because a takeover may have changed the history during the wait for the lease.
       if (await isOutdated()) return lease
       await this.close(true)
       return undefined
@@ -284,7 +287,7 @@ export class BucketService {
     return new BucketHistory(await this.#opening, this.#stop.signal)
   }
 
-  /** Warns about the reason for a wait, which would otherwise look like a hang. */
+  /** Waits for the lease, and warns about the reason for any delay, which would otherwise look like a hang. */
   async #awaitFreeLease(own: Holder | undefined, warning?: string) {
     const onWait = ({ message }: Error): void => this.#warn(warning ?? message)
     return awaitFreeLease(await this.#opening, {

@@ -36,13 +36,13 @@ export async function updatingIfOutdated<T>(
   const { bucket, readOnly, node } = options
   if (bucket === undefined || readOnly || node !== undefined) return open()
   const directory = resolve(path)
-  // The opening itself says what is wrong with a directory that cannot be read.
+  // If the record cannot be read, `open()` reports what is wrong with the directory.
   const before = await readBucketRecord(directory).catch(() => undefined)
   if (before?.url !== bucket.location.label || (await isVacant(directory))) return open()
   try {
     return await open()
   } catch (refusal) {
-    // Another process has begun an update, and has taken the files away during this opening.
+    // Another process may have begun an update, and removed the files while this one was opening them.
     if (await hasChanged(directory, before).catch(() => false)) return open()
     if (bucketReason(refusal) !== 'diverged') throw refusal
     const isUpdated = await lockAndUpdate(directory, { ...options, bucket }, before).catch(
@@ -58,7 +58,7 @@ const hasChanged = async (directory: string, before: BucketRecord): Promise<bool
   (await isVacant(directory)) ||
   (await readBucketRecord(directory))?.origin?.lease !== before.origin?.lease
 
-/** Returns whether the directory has been updated. Processes that share it are all refused, and one does the work. */
+/** Returns whether the directory has been updated. If several processes share it, the first to lock it updates it. */
 async function lockAndUpdate(
   directory: string,
   options: UpdateOptions,
@@ -89,7 +89,7 @@ async function lockAndUpdate(
 async function update(directory: string, options: UpdateOptions): Promise<boolean> {
   const { bucket, integrity, shared } = options
   const record = await readBucketRecord(directory)
-  // A pending purge is something to lose: the bucket would bring back the data that a compaction has removed here.
+  // With a pending purge, an update would bring back the data that a compaction has removed from this directory.
   if (record === undefined || record.purge || !isReplaceable(directory)) return false
   if (shared) await announceOpening(directory)
   return withThread(bucket.location, options, async (job) => {

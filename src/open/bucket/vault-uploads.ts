@@ -38,7 +38,7 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
   }
 }
 
-/** A server that is elsewhere, or is a node of a cluster, survives the loss of this machine. */
+/** Whether the vault would be lost with this machine. A server on another host, or a node of a cluster, would not. */
 function isOnThisMachine({ session, info, connection }: StoreContext): boolean {
   if (!session.isRemote) return true
   const url = connection?.().url

@@ -8,19 +8,19 @@ import type { BucketLocation } from '../../bucket/location.js'
 import { childThreads, startThread, terminateAtExit } from '../threads.js'
 import type { BucketParent, BucketService } from './service.js'
 
-/** How long the end of the thread waits for a user's module, which may never finish loading, or may block the thread. */
+/** How long `end()` waits for a user's module, which may never finish loading, or may block the thread. */
 const MODULE_MS = 2000
 
 export interface BucketWorker {
   readonly link: Link<BucketService>
-  /** Resolves if the thread dies, for example of a rejection that a library has left unhandled. */
+  /** Resolves if the thread dies, for example because a library has left a rejection unhandled. */
   readonly failure: Promise<Error>
-  /** Whether it has died after loading its own modules, so that a new thread may fare better. */
+  /** Whether the thread has died after loading its own modules, in which case a new thread may succeed. */
   readonly hasCrashed: boolean
   end(): Promise<void>
 }
 
-/** A step in the thread's life. It also counts as reached when the thread exits. */
+/** Returns a promise that resolves when `reach()` is called, or when the thread exits. */
 function milestoneOf(worker: Worker): { reached: Promise<void>; reach(): void } {
   let reach = (): void => {}
   const reached = new Promise<void>((resolve) => {
@@ -63,7 +63,7 @@ export function startBucketThread(
       resolve(error)
       link.fail(error)
     }
-    // Its last messages may arrive after its error, and would make it seem alive. None arrives after its exit.
+    // Fail on 'exit', not on 'error': messages can still arrive after the error, and would make the thread seem alive.
     let cause = 'it exited'
     worker.on('error', (error) => {
       cause = String(error)
@@ -72,7 +72,7 @@ export function startBucketThread(
   })
   worker.unref()
   link.onWaiting = (isWaiting) => (isWaiting ? worker.ref() : worker.unref())
-  // If a thread is terminated while it is opening a file, Node.js never closes that file.
+  // Waits for the thread's loading and file calls, because Node.js leaks a file that a terminated thread was opening.
   async function end(): Promise<void> {
     hasEnded = true
     link.fail(closed())

@@ -33,7 +33,7 @@ export type BlockingReply = { readonly id: number } & (
   | { readonly error: ErrorData }
 )
 
-/** The helper thread has its own timeouts. If it is still silent this much later, it is presumed dead. */
+/** The helper thread has its own timeouts. If it has not replied this long after them, it is presumed dead. */
 const MARGIN_MS = 30_000
 
 export class BlockingAppends {

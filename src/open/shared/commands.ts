@@ -1,4 +1,4 @@
-// Lets commands change a store while a program has it open without `shared`.
+// Lets CLI commands change a store while a program has it open without `shared`.
 
 import {
   clearTimeout,
@@ -16,9 +16,7 @@ const DELAY_MS = 200
 /** Closes the listeners of stores that were garbage collected without being closed. */
 const collected = finalizationRegistry<() => Promise<void>>((close) => void close())
 
-/**
- * Starts listening for commands shortly, and with `isShared` for shared stores too. Returns a function that stops it.
- */
+/** Starts listening for commands after a delay, and with `isShared` for shared stores too. Returns a stop function. */
 export function listenForCommands(
   context: EmbeddedContext,
   directory: string,

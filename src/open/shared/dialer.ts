@@ -1,5 +1,5 @@
-// Connects to the writer of a shared directory. While there is none, it tries to make this process the writer.
-// It also takes that role from a writer that would protect the store less: see `#replaces()`.
+// Connects to the writer of a shared directory. While there is none, it tries to make this process the writer. It also
+// takes over from a writer that has no bucket, or weaker backup settings: see `#shouldReplaceWriter()`.
 
 import { existsSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -30,7 +30,7 @@ export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
 /** An unreadable `LINK` becomes an error after this many attempts in a row. */
 const MAX_DENIALS = 100
-/** A process leaves the lock to the others for this long, if it was asked to give it up or lacks the store's bucket. */
+/** How long a process does not compete for the lock, after it has resigned or if it lacks the store's bucket. */
 const HOLD_BACK_MS = 500
 
 /** The thread with which this process competes for the lock, and which becomes the writer if it wins. */
@@ -100,14 +100,14 @@ export class LocalDialer implements Dialer {
       this.#holdsBackUntil = now() + HOLD_BACK_MS
     for (;;) {
       const established = await this.#join(signal)
-      if (established !== undefined && (await this.#replaces(established.peer))) {
-        // Ask only once this process's thread is trying for the lock, so that it is ahead of the others.
+      if (established !== undefined && (await this.#shouldReplaceWriter(established.peer))) {
+        // Ask the writer to resign only once this process's thread is polling the lock, to be ahead of the others.
         if (this.locked !== undefined) established.channel.send(encode(KIND.call, 1, ['resign']))
         established.channel.end()
       } else if (established !== undefined) {
         if (this.#candidate !== undefined) Atomics.store(this.#candidate.stopFlag, 0, 1)
         const { isNode } = parseJson(established.peer.status.info) as Info
-        // A command does not wait. Its attempt to take the lock reports that the node has stopped.
+        // A command does not wait for another writer. Its attempt to take the lock reports that the node has stopped.
         this.lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
         this.#isDialing = false
         this.#hasJoined = true
@@ -123,18 +123,19 @@ export class LocalDialer implements Dialer {
   }
 
   /**
-   * Whether this process should write instead of another. It should if only then the store is uploaded, or if it is
-   * opening with a protection that the writer lacks. A failover never compares settings, so the role cannot go in circles.
+   * Whether this process should take over from the current writer. It should if it has a bucket and the writer has
+   * none, or if it is opening with safer backup settings than the writer's. Settings are never compared after a
+   * failover, so processes cannot keep taking over from each other.
    */
-  async #replaces({ canResign, status, version }: Peer): Promise<boolean> {
+  async #shouldReplaceWriter({ canResign, status, version }: Peer): Promise<boolean> {
     const { bucket, node, isProgram } = this.#options
-    // An older writer does not say whether it has a bucket.
+    // A writer of an earlier release does not report whether it has a bucket.
     if (bucket === undefined || !canResign || version < (CONFIRM.since as number)) return false
     if (this.hasLock || (parseJson(status.info) as Info).isNode !== (node !== undefined))
       return false
     const record = await readBucketRecord(this.#directory).catch(() => undefined)
     const isOwn = record?.url === bucket.location.label
-    // A command's bucket may come from the environment, and be that of another store.
+    // A command may have taken its bucket from the environment, and that bucket may belong to another store.
     if (status.bucket === undefined) return isOwn || !bucket.isCommand
     const isOpening = isProgram === true && !this.#hasJoined
     return isOpening && isOwn && isImprovement(settingsIn(record), bucket)
@@ -175,7 +176,7 @@ export class LocalDialer implements Dialer {
     }
   }
 
-  /** Reads `LINK`. A few denials are tolerated, because a new file is briefly unreadable for other users. */
+  /** Reads `LINK`. Some permission errors are tolerated, because a new file is briefly unreadable for other users. */
   async #readLink(): Promise<DiscoveryFile | undefined> {
     try {
       const found = await readDiscoveryFile(this.#directory)

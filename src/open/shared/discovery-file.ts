@@ -16,8 +16,8 @@ export interface DiscoveryFile {
   /** Whether stores that are opened with `shared` may join. Commands may join any writer. */
   readonly isShared: boolean
   /**
-   * A client starts its connection with the secret, and the writer replies with the proof. So both show that they can
-   * read this file.
+   * A client starts its connection with the secret, and the writer replies with the proof. Each side thereby shows that
+   * it can read this file.
    */
   readonly secret: string
   readonly proof: string

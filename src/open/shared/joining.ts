@@ -13,7 +13,7 @@ import type { WritingOptions } from './writing-options.js'
 
 /** The minimum wait for a writer that does not share the directory. */
 const UNSHARED_MS = 2000
-/** The minimum wait for a writer that has not published its `LINK` yet, so that it is unknown whether it shares. */
+/** The minimum wait for a writer that has not published its `LINK` yet, and so may or may not share the directory. */
 const UNKNOWN_MS = 5000
 /** The wait for another process that is recovering the store, unless `lockTimeoutMs` is set. */
 const OPENING_MS = 600_000
@@ -46,8 +46,8 @@ export async function joinDirectory(
   const alive = new KeepAlive()
   alive.set(true)
   void (async () => {
-    const hasWaitedEnough = timeoutCheck(dialer, directory, lockTimeoutMs, joinsAny)
-    while (!isOver && !hasWaitedEnough()) await wait(POLL_MS)
+    const hasTimedOut = timeoutCheck(dialer, directory, lockTimeoutMs, joinsAny)
+    while (!isOver && !hasTimedOut()) await wait(POLL_MS)
     if (!isOver) stop.abort(fromData(dialer.silence()))
   })()
   onAbort(signal, abort)

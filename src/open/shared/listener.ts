@@ -45,7 +45,7 @@ export interface ListenOptions {
   /** Returns the store's context, or undefined if it was garbage collected. */
   open(): EmbeddedContext | undefined
   readonly isShared: boolean
-  /** Gives up the lock. It is set only for a writer that another process can take over from. */
+  /** Releases the lock. It is set only if another process can take over from this writer. */
   resign?(): void
 }
 
@@ -129,8 +129,8 @@ export async function listenLocally({
   const close = async (): Promise<void> => {
     server.close()
     await endpoint?.close()
-    // A shared directory keeps its `LINK`, so that the next writer has room for its own on a full disk. The `LINK` of
-    // another store that has taken over the path is kept too.
+    // A shared directory keeps its `LINK`, which reserves space for the next writer's on a full disk. A `LINK` with
+    // another secret is kept too, because it belongs to a store that has taken over the path.
     const found =
       resign === undefined ? await readDiscoveryFile(directory).catch(() => undefined) : undefined
     if (found?.secret === own.secret) await removeDiscoveryFile(directory).catch(() => {})
@@ -142,8 +142,8 @@ export async function listenLocally({
     endpoint = await addressOf(directory, own)
     const { address } = endpoint
     await new Promise<void>((resolve, reject) => {
-      // Without `exclusive`, the primary process of `node:cluster` would listen instead of the worker. This file imports
-      // `node:cluster` for a second reason: `listen()` would otherwise load it here, and block the event loop for 6 ms.
+      // Without `exclusive`, the primary process of `node:cluster` would listen instead of the worker. Importing
+      // `node:cluster` also keeps `listen()` from loading it here, which would block the event loop for 6 ms.
       server.on('error', reject).listen({ path: address, exclusive: cluster.isWorker }, resolve)
     })
     if (address.startsWith('/')) await restrictToWriters(directory, address)

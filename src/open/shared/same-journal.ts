@@ -1,5 +1,5 @@
-// Only the writer of a shared directory uses its journal, so another process's wrong one would go unnoticed until that
-// process takes over, and then stop all writes.
+// Checks that a process which joins a shared node has the same journal as the writer. Only the writer uses its journal,
+// so a wrong one would otherwise go unnoticed until that process takes over, and would then stop all writes.
 
 import { within } from '../../base/loop/time.js'
 import { otherJournal } from '../../cluster/errors.js'
@@ -11,7 +11,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { NodeSettings } from '../../log/node-settings.js'
 
 /** An outage of the journal delays the opening by at most this. */
-const PATIENCE_MS = 2000
+const JOURNAL_TIMEOUT_MS = 2000
 
 /** Rejects if a journal is certainly not the one that the directory's writer follows. */
 export async function refuseOtherJournal(
@@ -22,7 +22,7 @@ export async function refuseOtherJournal(
   const followed = await savedIndexIn(state).catch(() => undefined)
   if (followed === undefined) return
   const journal = new TimeoutJournal(node.journal, node.timeoutMs)
-  const items = await within(PATIENCE_MS, journal.read(0, FIRST_ITEM), undefined).catch(
+  const items = await within(JOURNAL_TIMEOUT_MS, journal.read(0, FIRST_ITEM), undefined).catch(
     () => undefined,
   )
   await journal.close()

@@ -9,17 +9,18 @@ import { allSpec, asSelfContained } from '../../log/read/spec.js'
 import type { NativeStore } from '../../native/binding.js'
 import { SPEC, SPEC_FLAG, SPEC_KIND } from '../../native/layouts.js'
 
-/** The reader catches up in the background once it is this many events behind, so that its next read has little to do. */
+/** The reader catches up in the background once it is this many events behind, to keep its next read short. */
 const MAX_LAG = 128
 /**
- * How many calls after a lone commit may go to the writer's engine. Comparing the engines for each call pays only while the
- * reader would have to index a single event for it. With concurrent appends or none, the reader is quicker.
+ * How many calls after a lone commit may go to the writer's engine. Comparing the engines for each call is worthwhile
+ * only if the reader would otherwise index a single event per call. With concurrent appends or none, the reader is
+ * faster.
  */
 const CALLS_AFTER_COMMIT = 32
 
 /**
- * Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. `commitsOf` counts the
- * lone appends that this thread has committed.
+ * Replaces some methods of `reader`. `writerOf` returns the writer's engine, if this process has it. `commitsOf` counts
+ * the lone appends that this thread has committed.
  */
 export function readThroughWriter(
   reader: NativeStore,
@@ -40,7 +41,7 @@ export function readThroughWriter(
     const end = (): void => {
       isCatchingUp = false
     }
-    // The reader's next read reports what has gone wrong.
+    // Errors are ignored here, because the reader's next read reports them.
     reader.head().then(end, end)
   }
 
@@ -50,8 +51,10 @@ export function readThroughWriter(
     return callsLeft-- > 0
   }
 
-  /** Returns undefined if the writer has ended, or has met an error that is for the reader to report. */
-  function ask<T>(call: (writer: NativeStore) => T): T | undefined {
+  /**
+   * Calls the writer's engine. Returns undefined if there is none or it throws, so that the reader repeats the call.
+   */
+  function tryWriter<T>(call: (writer: NativeStore) => T): T | undefined {
     const writer = writerOf()
     try {
       return writer && call(writer)
@@ -61,13 +64,13 @@ export function readThroughWriter(
   }
 
   /**
-   * Like `ask()`, but also returns undefined unless it follows a lone commit, and both engines show the same log.
-   * The writer shows an event just after `HEAD` does, so the heads are compared before the call. It shows a deletion just
-   * before the files do, so deletions are compared after it.
+   * Like `tryWriter()`, but returns undefined unless a lone commit was recent and both engines see the same log. The
+   * writer exposes an event just after `HEAD` does, so the heads are compared before the call. It exposes a deletion
+   * just before the files do, so deletions are compared after the call.
    */
-  function askOfLog<T>(call: (writer: NativeStore) => T): T | undefined {
+  function tryLogRead<T>(call: (writer: NativeStore) => T): T | undefined {
     if (!followsLoneCommit()) return undefined
-    return ask((writer) => {
+    return tryWriter((writer) => {
       const head = reader.newest()
       if (writer.newest() !== head) return undefined
       const answer = call(writer)
@@ -78,46 +81,49 @@ export function readThroughWriter(
     })
   }
 
-  /** Like `askOfLog()`, for a call that a closed engine would answer with stale data. It first tries an empty read, which then throws. */
-  const askIfOpen = <T>(call: (writer: NativeStore) => T): T | undefined =>
-    askOfLog((writer) => (writer.countNow(noEvents) === 0 ? call(writer) : undefined))
+  /**
+   * Like `tryLogRead()`, for calls that return stale data on a closed engine. An empty read comes first, and throws.
+   */
+  const tryLogReadIfOpen = <T>(call: (writer: NativeStore) => T): T | undefined =>
+    tryLogRead((writer) => (writer.countNow(noEvents) === 0 ? call(writer) : undefined))
 
   /** All reads of the state log go to one engine, so that none returns an older value than the one before it. */
-  function askOfState<Name extends 'stateGet' | 'stateGetMany' | 'stateList'>(name: Name) {
+  function stateReadOf<Name extends 'stateGet' | 'stateGetMany' | 'stateList'>(name: Name) {
     return ((...given: unknown[]): Promise<unknown> => {
-      const askReader = () => Reflect.apply(own[name], reader, given)
+      const callReader = () => Reflect.apply(own[name], reader, given)
       const writer = writerOf()
-      return writer ? Reflect.apply(writer[name], writer, given).catch(askReader) : askReader()
+      return writer ? Reflect.apply(writer[name], writer, given).catch(callReader) : callReader()
     }) as NativeStore[Name]
   }
 
   Object.assign(reader, {
-    catchUpNow: () => askIfOpen(() => true) ?? own.catchUpNow.call(reader),
+    catchUpNow: () => tryLogReadIfOpen(() => true) ?? own.catchUpNow.call(reader),
     changeCountNow: () =>
-      askIfOpen((writer) => writer.changeCountNow()) ?? own.changeCountNow.call(reader),
+      tryLogReadIfOpen((writer) => writer.changeCountNow()) ?? own.changeCountNow.call(reader),
     costlyConditions: (submission) =>
-      askIfOpen((writer) => writer.costlyConditions(submission)) ??
+      tryLogReadIfOpen((writer) => writer.costlyConditions(submission)) ??
       own.costlyConditions.call(reader, submission),
     isUnusedNow: (id, limits) =>
-      askOfLog((writer) => writer.isUnusedNow(id, limits)) ||
+      tryLogRead((writer) => writer.isUnusedNow(id, limits)) ||
       own.isUnusedNow.call(reader, id, limits),
     readNow: (spec, out) =>
-      askOfLog((writer) => readWhole(writer, spec, out)) ?? own.readNow.call(reader, spec, out),
-    // A link never changes, so either engine will do.
+      tryLogRead((writer) => readWhole(writer, spec, out)) ?? own.readNow.call(reader, spec, out),
+    // A link never changes, so both engines give the same answer.
     linkStart: (position) =>
-      ask((writer) => writer.linkStart(position)) ?? own.linkStart.call(reader, position),
-    // A closed engine says that it would have to wait, and the caller then uses `stateGet()`.
+      tryWriter((writer) => writer.linkStart(position)) ?? own.linkStart.call(reader, position),
+    // A closed engine returns the code for "would block", and the caller then falls back to `stateGet()`.
     snapshotNow: (name, out) =>
       writerOf()?.snapshotNow(name, out) ?? own.snapshotNow.call(reader, name, out),
-    stateGet: askOfState('stateGet'),
-    stateGetMany: askOfState('stateGetMany'),
-    stateList: askOfState('stateList'),
+    stateGet: stateReadOf('stateGet'),
+    stateGetMany: stateReadOf('stateGetMany'),
+    stateList: stateReadOf('stateList'),
   } satisfies Partial<NativeStore>)
 }
 
 /**
- * The writer's batches must be self-contained, because events would look up their strings in the reader. Those of RPC
- * clients and limited tokens always are. Of the others, only streams qualify: a subscription asks the reader for the
+ * Returns a form of the read whose batches are self-contained, or undefined if there is none. Events from any other
+ * batch of the writer would look up their strings in the reader. Reads for RPC clients and limited tokens are always
+ * self-contained. Of the other reads, only streams can be converted, because a subscription asks the reader for the
  * checkpoints of its events.
  */
 function selfContainedFormOf(spec: Uint8Array): Uint8Array | undefined {

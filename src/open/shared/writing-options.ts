@@ -5,6 +5,6 @@ import type { DirectoryOptions } from '../bucket/cold.js'
 /** The options with which this process opens the engine if it gets the lock. */
 export interface WritingOptions extends DirectoryOptions {
   readonly node?: NodeSettings | undefined
-  /** Set for the program's own `open()`, as opposed to a command or a helper thread. */
+  /** Set for the program's own `open()`, as opposed to a command, a server or a helper thread. */
   readonly isProgram?: boolean
 }

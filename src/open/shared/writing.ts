@@ -32,7 +32,7 @@ export async function writeForAll(
     async (_, onOutcomes) => attach(locked.key(), onOutcomes) as NativeStore,
   )
   locked.detach()
-  // This may wait for another machine's lease, so it can be aborted.
+  // This may wait a long time for another machine's lease, which is why it takes the abort signal.
   await beginBackup(context, options.bucket, ending)
   context.bucket?.limitClosing(HANDOVER_MS)
   if (options.node !== undefined) await becomeNode(context, options.node, progressOptions)
@@ -53,7 +53,7 @@ export async function writeForAll(
     if (!hasResigned) await context.bucket?.upload().catch(() => {})
     await listening.close()
   } finally {
-    // A process that asked a poisoned writer for the lock already knows its error.
+    // Closing a poisoned store fails, but the process that asked this writer to resign already has that error.
     await closeStore(context).catch((error: unknown) => hasResigned || Promise.reject(error))
   }
   return hasResigned
