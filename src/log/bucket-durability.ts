@@ -1,5 +1,6 @@
-// `durability: 'bucket'`. The engine syncs such an append like any other. Its caller then asks the writer to confirm the
-// position, so the wait for the bucket holds up no other append. Consumers ask the same before they deliver.
+// Implements `durability: 'bucket'`. The engine syncs such an append like any other. The caller then asks the writer to
+// confirm that the bucket has the append's position, so waiting for the bucket delays no other append. Consumers ask
+// for the same confirmation before they deliver events.
 import { messageOf } from '../base/describe.js'
 import {
   afterAppend,
@@ -16,12 +17,12 @@ import { within } from '../base/loop/time.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { oneOf } from '../base/validate/options.js'
 import type { DeliveryDurability, Receipt } from '../types/index.js'
-import { peek } from './append/durability.js'
+import { peekOption } from './append/durability.js'
 import { CONFIRM } from './calls.js'
 import type { ShutdownSteps } from './shutdown-steps.js'
 import type { Writer } from './writer.js'
 
-/** Whether a store has this durability by default, only on request, or not at all. */
+/** Whether a store has the durability 'bucket' by default, only on request, or not at all. */
 export type BucketLevel = 'default' | 'optional' | undefined
 
 const ARGUMENT = 'options.durability'
@@ -41,7 +42,10 @@ export const withoutBucket = (): Error =>
 export const deliveryDurability = (given: unknown): DeliveryDurability | undefined =>
   given === undefined ? undefined : oneOf(given, ARGUMENT, ['bucket', 'sync'] as const)
 
-/** Whether a consumer should keep asking. An operator can fix any problem of the bucket while it runs. */
+/**
+ * Whether a consumer should retry a failed confirmation. Every bucket error is retried, because an operator can fix it
+ * while the consumer runs.
+ */
 export const mayConfirmLater = (error: unknown): boolean =>
   isTemporary(error) || bucketReason(error) !== undefined
 
@@ -61,7 +65,10 @@ interface Parts {
 }
 
 export class BucketDurability {
-  /** Set if a shared store has this default, whatever the process that writes it has. */
+  /**
+   * Set if this process opened a shared store with `durability: 'bucket'`. It applies regardless of the writing
+   * process's setting.
+   */
   isOwnDefault = false
   /** The durability of the store's vault. An encrypted event is safe only together with its key. */
   vault: BucketDurability | undefined
@@ -77,16 +84,19 @@ export class BucketDurability {
     return this.isOwnDefault ? 'default' : this.#writerLevel()
   }
 
-  /** An append can only be stricter than its store. */
+  /** Whether an append must wait for the bucket. An append can opt in, but cannot opt out of the store's default. */
   appliesToAppend(options: unknown): boolean {
-    return this.level === 'default' || peek(options, 'durability') === 'bucket'
+    return this.level === 'default' || peekOption(options, 'durability') === 'bucket'
   }
 
   appliesToDelivery(given: DeliveryDurability | undefined): boolean {
     return given === undefined ? this.level === 'default' : given === 'bucket'
   }
 
-  /** Checks a consumer's option. Returns it in a form that means the same to the writer. */
+  /**
+   * Checks that a consumer's option `durability` can be met. Returns the option with this process's default filled in,
+   * because the writer may have a different default.
+   */
   ofDelivery(given: DeliveryDurability | undefined): DeliveryDurability | undefined {
     if (this.appliesToDelivery(given)) this.refuseIfUnavailable()
     return given ?? (this.isOwnDefault ? 'bucket' : undefined)
@@ -103,7 +113,10 @@ export class BucketDurability {
     throw bucketError('unconfigured', message)
   }
 
-  /** Resolves when the bucket has the event at a position, by default the newest. Returns the newest one that it has. */
+  /**
+   * Waits until the bucket has the event at a position, by default the newest event. Returns the newest position that
+   * the bucket has.
+   */
   async confirm(position?: number): Promise<number> {
     const confirming = this.#parts.writer.call(CONFIRM, position)
     const both = await within(
@@ -126,8 +139,8 @@ export class BucketDurability {
   }
 
   /**
-   * Waits for an append, and then for the bucket. A closing store waits for both. Without events, it waits for all
-   * earlier ones, because a command that does nothing may rely on them.
+   * Waits for an append, and then for the bucket. Closing the store waits for both steps. If the append has no events,
+   * this waits until the bucket has all earlier events, because a command that appends nothing may have relied on them.
    */
   async after<R extends Pick<Receipt, 'count' | 'lastPosition'> | undefined>(
     append: () => R | Promise<R>,
@@ -151,8 +164,8 @@ export class BucketDurability {
 
   /**
    * Runs a call that changes which events can be read, such as a deletion. If the store has this durability, it then
-   * waits for the bucket, unless `hasChanged` says that the call had no effect. Such a change has no position, so only a
-   * new upload can confirm it.
+   * waits for the bucket, unless `hasChanged` says that the call had no effect. Such a change has no position, so only
+   * a new upload can confirm it.
    */
   afterChange<T>(change: () => Promise<T>, hasChanged = (): boolean => true): Promise<T> {
     if (this.level !== 'default') return change()
@@ -174,7 +187,10 @@ const EVENTS_STORED =
 const CHANGE_STORED =
   'The change is stored locally, but the bucket has not confirmed it. To wait again, call upload().'
 
-/** It is not retryable, because an append without ids would then be stored twice. */
+/**
+ * Creates the error for a write that is stored locally but not confirmed by the bucket. The error is not retryable,
+ * because a retry would store an append without ids twice.
+ */
 function storedLocally(cause: unknown, outcome = EVENTS_STORED): unknown {
   // The server was restored meanwhile, and may lack the events.
   if (hasCode(cause, 'ERR_CHECKPOINT_DIVERGED'))

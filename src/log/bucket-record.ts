@@ -8,19 +8,25 @@ import { syncFolder } from '../base/folders.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
 
 export const BUCKET_FILE = 'BUCKET'
-/** Marks a directory that `Store.restore()` has made. It has no bucket yet, but may continue the one that it came from. */
+/**
+ * Marks a directory that `Store.restore()` has created. The directory has no bucket yet, but may continue to upload to
+ * the bucket that it was restored from.
+ */
 export const RESTORED_FILE = 'RESTORED'
 
 export interface BucketRecord {
   /** The bucket's URL, without secrets. */
   readonly url: string
-  /** Set until that prefix has accepted the directory. */
+  /** Set until the bucket at `url` has accepted this directory as its writer. */
   readonly isPending?: true | undefined
   /** Whether a compaction has begun, and the data that it removes has not yet been purged from the bucket. */
   readonly purge: boolean
-  /** Set if the pending purge has to end the earlier restore points only if the store has removed data. */
+  /**
+   * Set if the pending purge is not forced: it removes the earlier restore points only if data was removed from the
+   * store.
+   */
   readonly isRoutine?: boolean | undefined
-  /** The previous prefix, and the purge that it still needs, in case the store returns to it. */
+  /** The previous bucket and its pending purge, which are kept in case the store returns to that bucket. */
   readonly former?: Pick<BucketRecord, 'url' | 'purge' | 'isRoutine'> | undefined
   /** The directory's copy of the settings that its bucket records. See bucket/recorded-settings.ts. */
   readonly historyMs?: number | undefined
@@ -28,15 +34,20 @@ export interface BucketRecord {
   readonly segmentMaxBytes?: number | undefined
   readonly deferPurge?: true | undefined
   readonly isDefaultDurability?: true | undefined
-  /** The numbers of the segments in which repairs have given up events, until the bucket has the repaired files. */
+  /**
+   * The numbers of the segments in which a repair has discarded damaged events. They are kept until the bucket has the
+   * repaired files.
+   */
   readonly salvaged?: readonly number[] | undefined
-  /** The point in the bucket's history from which the directory was restored, and the lease that the restore acquired. */
+  /**
+   * The point in the bucket's history from which the directory was restored, and the lease that the restore acquired.
+   */
   readonly origin?:
     | { readonly lease: string; readonly manifest: string; readonly end: number }
     | undefined
 }
 
-/** Returns a record with one more pending purge. */
+/** Returns a copy of a record with a purge marked as pending, also for the previous bucket. */
 export const withPurge = (record: BucketRecord, isForced: boolean): BucketRecord => ({
   ...record,
   purge: true,
@@ -55,7 +66,7 @@ export async function readBucketRecord(directory: string): Promise<BucketRecord 
     const record = text === undefined ? undefined : (parseJson(text) as BucketRecord)
     if (record === undefined || typeof record.url === 'string') return record
   } catch {
-    // Handled like any other damage.
+    // Invalid JSON is handled below, like any other damage.
   }
   // The file is damaged, so assume that a purge is due. A needless purge only costs restore points, whereas a missed
   // one would keep erased data.
@@ -74,7 +85,7 @@ export async function writeBucketRecord(directory: string, record: BucketRecord)
   }
 }
 
-/** Returns the names of a directory's cold segments, as manifests have them. */
+/** Returns the names of a directory's cold segments, in the form in which the bucket's manifests list them. */
 export async function coldSegmentsIn(directory: string): Promise<string[]> {
   const names = await readdir(join(directory, 'segments')).catch(() => [])
   return names
@@ -82,7 +93,7 @@ export async function coldSegmentsIn(directory: string): Promise<string[]> {
     .map((name) => `segments/${name.replace('.cold', '')}`)
 }
 
-/** Whether the bucket has the only copy of some segments, so that the directory cannot do without it. */
+/** Whether the bucket has the only copy of some segments, so that the directory is incomplete without the bucket. */
 export async function hasColdSegments(directory: string): Promise<boolean> {
   return (await coldSegmentsIn(directory)).length > 0
 }

@@ -35,7 +35,7 @@ interface Step {
   /** Resolves when all earlier calls have settled. */
   readonly begun: Promise<void>
   readonly begin: () => void
-  /** Rejects its calls, unless it has begun. */
+  /** Rejects the step's calls, unless the step has already begun. */
   readonly fail: (error: unknown) => void
   hasFailed: boolean
   readonly onSettled: (() => void)[]
@@ -97,7 +97,7 @@ export class CallOrder {
    */
   async runBeside<T>(subject: string, work: () => Promise<T>): Promise<T> {
     const earlier = this.run(async () => {})
-    // Its error is thrown below, perhaps much later.
+    // A rejection is rethrown below, perhaps much later, and must not count as unhandled until then.
     earlier.catch(() => {})
     const ended = this.#shutdown.begin('commands')
     try {
@@ -118,7 +118,7 @@ export class CallOrder {
     return new Promise((resolve) => last.onSettled.push(resolve))
   }
 
-  /** Like `settled()`, and includes the calls of `runBeside()` about a subject. */
+  /** Like `settled()`, but also waits for the `runBeside()` calls with this subject. */
   settledAbout(subject: string): Promise<unknown> | undefined {
     if (!this.#subjects.isLocked(subject)) return this.settled()
     return Promise.all([this.settled(), this.#subjects.run(subject, async () => {})])
@@ -136,7 +136,7 @@ export class CallOrder {
     const begun = new Promise<void>((resolve, reject) => {
       ;[begin, fail] = [resolve, reject]
     })
-    // Its calls may all have been aborted.
+    // If all calls of the step are aborted, nothing else handles a rejection.
     begun.catch(() => {})
     const barrier = this.#queue.addBarrier()
     const step: Step = {

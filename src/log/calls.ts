@@ -51,12 +51,15 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
 /** What the writer contributes to `problems()`. */
 export interface WriterReport {
   readonly problems: readonly Problem[]
-  /** Whether the store was opened with `readOnly`, so that this is not really its writer. */
+  /** Whether the store was opened with `readOnly`, so that the reporting process does not actually write it. */
   readonly isReadOnly?: boolean
   readonly isBoundToVault?: boolean
 }
 
-/** Returns the statistics that only the writer has. With `'problems'` it adds its report, unless its release has none. */
+/**
+ * Returns the statistics that only the writer has. With the argument `'problems'`, the writer also returns its report,
+ * unless it runs a release without reports.
+ */
 export const WRITER_STATS: CallDeclaration<
   'problems' | undefined,
   Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & {

@@ -36,7 +36,7 @@ async function closeContext(context: StoreContext): Promise<void> {
   // If there is nothing to wait for, nothing is awaited, so that the store refuses further calls at once.
   const ended = context.shutdown.close()
   if (ended !== undefined) await ended
-  // A schema may read the store while it checks an append.
+  // A schema may read the store while it validates an append, so the session must stay open until validation ends.
   const checked = queue.schemas?.settled()
   if (checked !== undefined) await checked
   if (queue.needsSession) await queue.handedOver()

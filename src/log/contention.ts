@@ -16,7 +16,10 @@ export type MarkListener = (mark: string, isSet: boolean) => void
 const NONE: ReadonlySet<string> = new Set()
 
 export class Contention {
-  /** Returns the marks of a remote writer. Undefined means an older server, with which every command takes the lock. */
+  /**
+   * Returns the marks that a remote writer has reported. It returns undefined for an older server, which reports none,
+   * so that every command takes the lock.
+   */
   ofWriter: () => ReadonlySet<string> | undefined = () => NONE
   /** The reference count of each mark that is set locally. */
   readonly #own = new Map<string, number>()
@@ -55,7 +58,7 @@ export class Contention {
       for (const listener of this.#listeners) listener(mark, after > 0)
   }
 
-  /** Calls back when `marks` changes, until the returned function is called. */
+  /** Calls the listener whenever `marks` changes. Returns a function that unsubscribes. */
   watch(listener: MarkListener): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)

@@ -24,7 +24,7 @@ export const RECORD_MS = 3_600_000
 const PRUNE_MS = 600_000
 
 interface ClientRecord extends Omit<RetryHeader, 'client'> {
-  /** The writer's clock when it wrote this. */
+  /** The writer's clock when it wrote this record. */
   readonly writtenAt: number
   /** The result of `Effect.plan()`, for a call whose effect is not a commit to the state log. */
   readonly plan?: unknown
@@ -100,7 +100,10 @@ class Attempt implements Effect {
 
 export class Deduplication {
   readonly #state: StateLog
-  /** Keeps a retry from running concurrently with its original in one writer. Fencing tokens do this only on nodes. */
+  /**
+   * Keeps a retry from running concurrently with an earlier attempt in the same writer. Fencing tokens are not enough,
+   * because only nodes check them.
+   */
   readonly #clients = new Locks()
   #pruneAt = 0
 
@@ -108,7 +111,9 @@ export class Deduplication {
     this.#state = state
   }
 
-  /** Runs a call, or returns its recorded result. `work` is repeated if another node changes a value that it depends on. */
+  /**
+   * Runs a call, or returns its recorded result. `work` is repeated if another node changes a value that it depends on.
+   */
   run<T>(header: RetryHeader | undefined, work: (effect: Effect) => Promise<T>): Promise<T> {
     if (header === undefined) return retryIfOutdated(() => perform(new Attempt(this.#state), work))
     const checked = checkedHeader(header)
@@ -133,7 +138,7 @@ export class Deduplication {
     }
     const same = record?.sequence === header.sequence ? record : undefined
     if (same?.done !== undefined) return same.done.result as T
-    // The client has abandoned this attempt, so the error reaches nobody.
+    // The client has already sent a later call or attempt, so it no longer waits for this error.
     if (header.sequence < (record?.sequence ?? 0) || header.attempt < (same?.attempt ?? 0))
       throw callExpired(undefined)
     const attempt = new Attempt(this.#state, header, fencingTokens, same?.plan)
@@ -190,7 +195,10 @@ async function retryIfOutdated<T>(work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** A later time could push the horizon so far that no new call could be after it. */
+/**
+ * The limit for a client's clock. A later time could advance the horizon so far that every new call would count as
+ * expired.
+ */
 const LATEST_TIME = 2 ** 48
 
 function checkedHeader(header: RetryHeader): RetryHeader {

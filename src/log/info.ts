@@ -7,7 +7,7 @@ import type { Session } from './read/session.js'
 export interface Info {
   readonly id: string
   readonly readOnly: boolean
-  /** Whether it is written through a journal. */
+  /** Whether the store is a cluster node, which writes through a journal. */
   readonly isNode: boolean
   readonly damage: readonly Damage[]
   readonly recovery: Recovery

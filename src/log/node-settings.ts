@@ -1,3 +1,4 @@
+// The types of the validated options that make a store a cluster node.
 import type { Journal } from '../types/index.js'
 
 /** The peer address of a node, with its credentials for the other nodes. */
@@ -10,7 +11,6 @@ export interface PeerAddress {
   readonly key: string | undefined
 }
 
-/** The validated options that make a store a node. */
 export interface NodeSettings {
   readonly journal: Journal
   readonly timeoutMs: number

@@ -9,7 +9,7 @@ export async function appendAsWriter(
   { queue, submissions }: WriterContext,
   events: object,
 ): Promise<void> {
-  // Submissions usually come from other processes, so they do not keep this one alive by themselves.
+  // A pending submission does not keep the process alive, because submissions usually come from other processes.
   const alive = new KeepAlive()
   const appending = submissions.append(await queue.pack(events, {}))
   alive.set(true)

@@ -1,4 +1,5 @@
-// Tells whether a store has removed anything between two compactions. If not, the second ends no restore point.
+// Computes the removal mark, a string that changes whenever data is removed from the store. If the mark is the same as
+// at the bucket's last purge, a compaction can keep the bucket's restore points. See docs/internals/bucket.md.
 import { randomBytes } from '../base/platform.js'
 import type { WriterContext } from './context.js'
 import type { NewValue } from './writer.js'
@@ -6,7 +7,10 @@ import type { NewValue } from './writer.js'
 /** The engine changes this value whenever it drops values or snapshots that the program has replaced or removed. */
 const DROPPED = 'dropped'
 
-/** Returns the value to write when data is removed in a way that the engine cannot tell from routine. */
+/**
+ * Returns a value whose write changes the mark. Write it with any removal of data that the engine cannot distinguish
+ * from a routine update.
+ */
 export const removalNote = (): NewValue => ({
   kind: 'node',
   name: DROPPED,
@@ -15,8 +19,8 @@ export const removalNote = (): NewValue => ({
 })
 
 /**
- * Identifies the deletions and redactions up to an epoch, and the values that have left the files. Expired events do not
- * count. Returns undefined if the state log cannot be read.
+ * Returns the mark for the deletions and redactions up to an epoch, and for the values that were dropped from the state
+ * log's files. Expired events do not count. Returns undefined if the state log cannot be read.
  */
 export async function removalMark(
   { addon }: WriterContext,

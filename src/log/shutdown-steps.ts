@@ -28,8 +28,7 @@ export class ShutdownSteps {
   /** Releases resources that the writer needed until it was closed. */
   onClosed: (() => void) | undefined
   #isClosing = false
-  /** The number of stages that have started. */
-  #ending = 0
+  #startedStages = 0
 
   /** Whether the store has begun to close. No new steps should be added then. */
   get isClosing(): boolean {
@@ -38,7 +37,7 @@ export class ShutdownSteps {
 
   /** Whether a stage has started, after which steps added to it would not run. */
   hasReached(stage: Stage): boolean {
-    return this.#ending > STAGES.indexOf(stage)
+    return this.#startedStages > STAGES.indexOf(stage)
   }
 
   /** Registers a function to run when the store closes. Returns a function that unregisters it. */
@@ -88,13 +87,13 @@ export class ShutdownSteps {
     this.#isClosing = true
     const isEmpty = [...this.#byStage.values()].every((steps) => steps.size === 0)
     if (!isEmpty) return this.#closeAll()
-    this.#ending = STAGES.length
+    this.#startedStages = STAGES.length
     return undefined
   }
 
   async #closeAll(): Promise<void> {
     for (const stage of STAGES) {
-      this.#ending++
+      this.#startedStages++
       const steps = [...(this.#byStage.get(stage) ?? [])]
       // Each step reports errors to its own owner. The log must close regardless.
       if (steps.length > 0) await Promise.allSettled(steps.map((close) => close()))

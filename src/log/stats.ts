@@ -19,7 +19,7 @@ export async function readStats(context: StoreContext): Promise<StoreStats> {
     ])
     const stats = parseJson(text) as StoreStats
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
-    // A server of an earlier release reports neither of these.
+    // A server of an earlier release reports neither `diskBytes` nor `coldBytes`.
     const { diskBytes = stats.bytes, coldBytes = 0 } = stats
     const { bucket: ofUploader, ...rest } = ofWriter ?? {}
     const uploads = uploadStatsOf(context, ofUploader)
@@ -45,7 +45,10 @@ export function uploadStatsOf(
   return stats && { ...stats, problem: stats.problem ?? session.health.bucketProblem }
 }
 
-/** The status of a shared store whose writer has no bucket, and cannot give up its role. */
+/**
+ * Returns the bucket status of a shared store whose writer has no bucket, and cannot hand its role to a process that
+ * has one.
+ */
 function notUploading(url: string, since: number): UploadStats {
   const message = `The process that writes the store has no bucket, so nothing is uploaded to ${url} until it ends.`
   const lagMs = Math.max(dateNow() - since, 1)

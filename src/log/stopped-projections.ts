@@ -1,15 +1,15 @@
-// Remembers the in-memory projections of an open store that have failed, for `problems()`. An entry goes when its
-// projection is closed, or when the same one is started again.
+// Remembers the in-memory projections of an open store that have failed, so that `problems()` can list them. An entry
+// is removed when its projection is closed or started again.
 
 import type { Problem } from '../types/index.js'
 
-/** A program that starts a projection for each request could otherwise fill the memory. */
+/** Without a limit, a program that starts a projection for each request could fill the memory. */
 const MAX_ENTRIES = 100
 
 export class StoppedProjections {
   readonly #entries = new Map<object, { readonly id: string; readonly problem: Problem }>()
 
-  /** `id` is the same for each start of one projection. */
+  /** Records a failed projection. `id` stays the same when the projection is started again. */
   add(projection: object, id: string, problem: Problem): void {
     if (this.#entries.size < MAX_ENTRIES) this.#entries.set(projection, { id, problem })
   }
@@ -18,7 +18,7 @@ export class StoppedProjections {
     this.#entries.delete(projection)
   }
 
-  /** The id is computed only if there is an entry to compare it with. */
+  /** Removes the entries of a projection that is started again. `idOf` is called only if there are entries. */
   noteStarted(idOf: () => string): void {
     if (this.#entries.size === 0) return
     const started = idOf()

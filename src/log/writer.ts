@@ -46,11 +46,13 @@ export interface RetryHeader {
 
 /** How the handler of a `once` call changes the store. */
 export interface Effect {
-  /** Preconditions that fail once a later attempt has begun. A change that bypasses `commit()` must be fenced with them. */
+  /**
+   * Preconditions that fail once a later attempt has begun. A change that bypasses `commit()` must be fenced with them.
+   */
   readonly fencingTokens: readonly FencingToken[]
   /**
-   * Sets values and records the result for retries, in one commit. If there are more than `SIZES.commitValues` values, the
-   * excess is committed first. The result must not contain application data.
+   * Sets values and records the result for retries, in one commit. If there are more than `SIZES.commitValues` values,
+   * the excess is committed first. The result must not contain application data.
    */
   commit(
     values: readonly NewValue[],
@@ -70,7 +72,7 @@ export interface Call<Request = never, Reply = unknown> {
   readonly signal?: AbortSignal | undefined
   /** Whether the call was already sent over a connection that was lost, and so may have taken effect. */
   readonly isRepeated?: boolean | undefined
-  /** Whether it came over RPC, from one of several processes. */
+  /** Whether the call came over RPC, from one of several processes. */
   readonly isOverRpc?: boolean | undefined
   /** The retry header, if the client sent one. */
   readonly retry?: RetryHeader | undefined
@@ -91,9 +93,12 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   readonly right: Permission
   /** The first version of the RPC protocol that has the call. Set only if callers have a fallback for older writers. */
   readonly since?: number
-  /** A `long` call may wait for others. A `long-lived` one lasts until it is stopped, and keeps no process alive. */
+  /**
+   * A `long` call may have to wait for other work. A `long-lived` call lasts until it is stopped, and does not keep the
+   * process alive.
+   */
   readonly lasts?: 'long' | 'long-lived'
-  /** Whether a long-lived call times out like a short one until its first callback. */
+  /** Whether a long-lived call has the timeout of a short call until its first callback arrives. */
   readonly timesOutAtFirst?: true
   /**
    * Set if it changes the store. Says why a retry does no harm:
@@ -103,13 +108,17 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
    * - `checkpoint`: it saves a value that can be computed again, and the handler never replaces a newer value with it.
    */
   readonly writes?: 'append' | 'once' | 'checkpoint'
-  /** Whether later calls of the same `Store` may run concurrently with it. If so, it uses a separate client id. */
+  /**
+   * Whether later calls of the same `Store` may run concurrently with this call. If so, it uses a separate client id.
+   */
   readonly runsBeside?: true
-  /** Returns the packed appends in the arguments, so that a server can write its own settings into their retry headers. */
+  /**
+   * Returns the packed appends in the arguments, so that a server can write its own settings into their retry headers.
+   */
   readonly appendsOf?: (args: Args) => Uint8Array | null
   /** Whether the handler acts on what it reads, in which case a node must first catch up with its journal. */
   readonly decides?: true
-  /** Whether it may change which events are visible, as a deletion or an undeletion does. */
+  /** Whether the call may change which events are visible, as a deletion or an undeletion does. */
   readonly hides?: true
   /** Never set. It exists so that TypeScript can infer the types of the arguments and the result. */
   readonly signature?: (args: Args, call: C) => Result

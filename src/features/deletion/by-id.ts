@@ -1,5 +1,5 @@
-// Makes each id in a deletion's filter identify one event, although ids are unique only within an entity. The calling
-// process resolves them, so that this works with a writer of any release.
+// Resolves the ids in a deletion's filters, so that each identifies one event although ids are unique only within an
+// entity. The calling process does this, so that it works with a writer of any release.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -43,7 +43,7 @@ export async function withEntitiesOfIds(
     const names = new Set(filter.id?.map((id) => entities.get(id)))
     // An event that was not found may be hidden, and the deletion must cover it too, so the filter stays as it is.
     if (!needsEntity(filter) || names.has(undefined)) return filter
-    // Another filter may have found entities that this one's patterns exclude.
+    // Another filter may have found the id in an entity that this filter's patterns exclude.
     if (filter.entity !== undefined && unresolved.length > 1) return filter
     return { ...filter, entity: [...names].map((name) => ({ exact: name as string })) }
   })
@@ -53,9 +53,9 @@ export async function withEntitiesOfIds(
 const lastFound = new WeakMap<Session, number>()
 
 /**
- * Returns the position of the only event that filters can match, if they name one entity and one id, and that event is
- * visible. Ids have no index, so the search begins at the previous result. A loop over many events, oldest first, then
- * reads their entity once.
+ * If the filters name one entity and one id, and that event is visible, returns its position. Ids have no index, so the
+ * search begins at the previous result. A loop that deletes many events, oldest first, thus reads their entity only
+ * once.
  */
 export async function positionOfOnly(
   session: Session,

@@ -5,7 +5,7 @@ import type { Compacted, Deleted, Progress } from '../../types/index.js'
 
 /** A deletion or redaction, as it is sent to the writer. */
 export interface Removal {
-  /** The packed read that selects its events. */
+  /** The packed read that selects the events to remove. */
   readonly spec: Uint8Array
   /** The members to redact. Null for a deletion. */
   readonly members: string[] | null
@@ -82,13 +82,13 @@ export const COMPACT_DRY_RUN: typeof COMPACT = {
   lasts: 'long',
 }
 
-/** What past compactions have not removed yet. */
+/** The deleted data that remains after past compactions. */
 export interface Unpurged {
-  /** Whether the last one had to leave old files behind. */
+  /** Whether the last compaction could not remove some old files. */
   readonly hasFilesLeft: boolean
   /**
-   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` to a later compaction, or the store was
-   * `detached` from it.
+   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` to a later compaction, or the
+   * store was `detached` from it.
    */
   readonly bucket: 'pending' | 'deferred' | 'detached' | undefined
 }

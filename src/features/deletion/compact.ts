@@ -107,11 +107,12 @@ function andPurgeBucket(
   const { session } = context
   const { deletionEpoch, expiries } = session.native
   async function purgedMark(): Promise<string | undefined> {
-    // A compaction leaves some events to the next, such as those whose deletion another node may still undo.
+    // A compaction may leave some events for the next one, such as those whose deletion another node may still undo. A
+    // dry run counts them.
     const rest = await compactFiles(session, 'all', deletionEpoch, { dryRun: true }).catch(
       () => undefined,
     )
-    // Events that have expired meanwhile are counted too, but are not part of the mark.
+    // The dry run also counts events that have expired meanwhile, but the removal mark does not cover expired events.
     const hasExpired = rest !== undefined && what !== 'final' && context.addon.expiries !== expiries
     return rest?.events === 0 || hasExpired ? removalMark(context, deletionEpoch) : undefined
   }
@@ -131,7 +132,7 @@ function warnOfFilesLeft(files: number): void {
 const withUnreadable = (compacted: Compacted, states: readonly UnreadableState[]): Compacted =>
   states.length === 0 ? compacted : { ...compacted, unreadableStates: states }
 
-/** Entities are not named, because their names may be personal data. */
+/** The warning names no entities, because their names may be personal data. */
 function warnOfUnreadable(states: readonly UnreadableState[]): void {
   const kinds = [...new Set(states.map(({ name, runtime }) => `'${name}' (${runtime})`))]
   warn(

@@ -17,7 +17,7 @@ export class ExpiredSpace {
   #running: Promise<void> | undefined
   #cooldownUntil = Number.NEGATIVE_INFINITY
   /**
-   * Whether there is little to reclaim. It starts as false, because an earlier process may have ended before it
+   * Whether there is little space to reclaim. It starts as false, because an earlier process may have ended before it
    * compacted.
    */
   #isCompact = false

@@ -1,10 +1,11 @@
-// Warns that a deletion has destroyed states, while it can still be undone. Few programs look at its result.
+// Warns that a deletion has destroyed saved states, while the deletion can still be undone. Its result says so too, but
+// few programs check the result.
 
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Deleted } from '../../types/index.js'
 
-/** The losses that a store's last dry run has predicted, and that its program therefore knows of. */
+/** The losses that a store's last dry run has predicted. The program already knows of them, so they need no warning. */
 const predicted = new WeakMap<StoreContext, Set<string>>()
 
 export function reportLosses(context: StoreContext, deleted: Deleted, dryRun: boolean): void {

@@ -1,5 +1,6 @@
-// Warns if a redaction's `members` seem to mean data that it will leave in place. They match only the top-level fields
-// of events as they are stored. A name that matches nothing is no mistake in itself, because fields may be optional.
+// Warns if a redaction's `members` seem to refer to data that the redaction will leave in place. Members match only the
+// top-level fields of events as they are stored. A name that matches nothing is not a mistake in itself, because fields
+// may be optional.
 
 import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../base/describe.js'
@@ -11,9 +12,12 @@ import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 import type { RecordedEvent } from '../../types/index.js'
 
-/** How many events are examined. They are the oldest, which are the likeliest to have former names. */
+/**
+ * The number of events that are examined. The oldest are taken, because they are the most likely to use a field's
+ * former name.
+ */
 const SAMPLE = 100
-/** A program may build a different member for each person. */
+/** Limits the warnings for each store, because a program may redact a different member name for each person. */
 const MAX_WARNINGS = 20
 
 const warned = new WeakMap<Session, Set<string>>()
@@ -76,7 +80,7 @@ function fieldsOf(read: () => unknown): [string, unknown][] {
     const value = read()
     return isRecord(value) ? Object.entries(value) : []
   } catch {
-    // It is not JSON, or cannot be decrypted or upcast.
+    // The value is not JSON, or cannot be decrypted or upcast.
     return []
   }
 }
@@ -105,6 +109,6 @@ function isUpcastFrom(event: RecordedEvent, member: string, remaining: object): 
       ? ` ${part} `.includes(` ${value} `) || ` ${value} `.includes(` ${part} `)
       : isDeepStrictEqual(part, value) ||
         (typeof part === 'object' && part !== null && Object.values(part).some(has))
-  // Two flags are often equal by chance.
+  // Booleans and falsy values are ignored, because they are often equal by chance.
   return Boolean(value) && value !== true && Object.values(remaining).some(has)
 }

@@ -15,8 +15,8 @@ import type { RecordedEvent } from '../../types/index.js'
 import type { Removal } from './calls.js'
 
 /**
- * Replaces searches of the blind index by the ids of the events that they find. The writer would also match the events
- * of erased subjects.
+ * Replaces searches of the blind index with the ids of the events that they find. If the writer ran the searches, it
+ * would also match the events of erased subjects.
  */
 export async function withoutSearches(
   session: Session,
@@ -79,7 +79,10 @@ export async function checkRedaction(
   }
 }
 
-/** The other names are not simply added, because other facts may use them for other fields. */
+/**
+ * Refuses a redaction if an event stores a listed member under another of its declared names. The other names are not
+ * added automatically, because other facts may use them for different fields.
+ */
 function refuseOtherNames(
   event: RecordedEvent,
   declared: DeclaredFact,

@@ -16,7 +16,9 @@ import type { Unpurged } from './calls.js'
 
 export interface CompactionWithPurge<T> {
   readonly result: T
-  /** Resolves when the bucket is purged too. It is safe not to await it. */
+  /**
+   * Resolves when the bucket is purged too. A caller may ignore this promise without causing an unhandled rejection.
+   */
   readonly purged: Promise<void>
 }
 

@@ -34,7 +34,7 @@ import type { DeletionContext } from './context.js'
 
 /**
  * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged,
- * and the states that it could not judge.
+ * and the states that this runtime could not read.
  */
 export async function purgeStates(
   context: DeletionContext,
@@ -70,9 +70,10 @@ export async function removeOutdatedStates(
   let bytes = 0
   const { deletionEpoch } = session.native
   if (deletionEpoch === 0) return { bytes, unreadable: [] }
-  /** A snapshot that is kept under several versions is listed once. */
+  /** Keyed without the version, so that a snapshot that is kept under several versions is listed once. */
   const unreadable = new Map<string, UnreadableState>()
-  // The engine counts a replaced snapshot of the program as removed data, which would end a bucket's restore points.
+  // In a store with a bucket, the program's kept snapshots get no portable head. The engine would count the rewrite as
+  // removed data, and the compaction would then remove the bucket's restore points.
   const { directory } = context
   const hasBucket = directory !== undefined && (await readBucketRecord(directory)) !== undefined
   const mayAddHead = (name: string) => !hasBucket || name.endsWith('\0')
@@ -92,8 +93,8 @@ export async function removeOutdatedStates(
       }
       return
     }
-    // A state that is limited to some facts survives the deletion of others. But its key contains the entity's name, so
-    // it must go when the whole entity does.
+    // A state that is limited to some facts survives the deletion of events with other facts. But its key contains the
+    // entity's name, so it must be removed when the whole entity is deleted.
     const isOrphan = async () =>
       entity !== undefined && head.facts !== undefined && (await isDeleted(context, entity))
     if ((await isOutdated(session, head, entity)) || (await isOrphan())) {
@@ -105,7 +106,7 @@ export async function removeOutdatedStates(
     } else {
       const { forgettings = 0 } = head
       const epoch = entity === undefined ? Math.max(forgettings, deletionEpoch) : forgettings
-      // A state of an earlier release gets a portable head, so that any runtime can judge it from now on.
+      // A state of an earlier release gets a portable head, so that any runtime can check whether it is outdated.
       const needsHead = !hasPortableHead(value) && mayAddHead(name)
       if (dryRun || (epoch === forgettings && !needsHead)) return
       if (await state.replace('snapshot', name, value, renewedState(value, head, epoch))) return
@@ -125,8 +126,9 @@ export async function removeOutdatedStates(
 }
 
 /**
- * An unreadable state cannot get the current deletion epoch, so a projection could not use it after the purge. If it is
- * the only record of expired events, this rejects for as long as retention rules would wait for the projection.
+ * Refuses the compaction if an unreadable state is a projection's only record of expired events. Such a state cannot
+ * get the current deletion epoch, so the projection could not use it after the purge. The refusal ends when the
+ * projection has been idle for so long that retention rules no longer wait for it.
  */
 async function refuseIfNeeded(
   { projections, time }: DeletionContext,
@@ -148,7 +150,10 @@ async function isDeleted({ session }: DeletionContext, entity: string): Promise<
   return (await newestExpired(session, entity)) < 0
 }
 
-/** Erases the terms of hidden events from all stored filters that are not in use, and warns about the others. */
+/**
+ * Erases the terms (names, tags, ids and values) of hidden events from all stored filters that are not in use, and
+ * warns about the filters that are in use.
+ */
 async function eraseTerms(
   context: DeletionContext,
   deletionEpoch: number,
@@ -193,7 +198,8 @@ async function removeCachedQueries(
     const filters = filtersInName(name)
     if (known.get(key)?.model !== undefined) continue
     if (filters !== undefined) {
-      // A query that is in use keeps the state with its expired events, even if it lists a value that no event has had.
+      // If the query still has visible events, its state may be the only record of expired ones. The state is then
+      // removed only for an erased term, and not for a value that no event has ever had.
       const isKept = unknown.has(key) || (session.native.hasExpired && (await hasEvents(filters)))
       const gone = await (isKept ? terms.erased(filters) : terms.unseen(filters))
       if (gone.length === 0) continue

@@ -110,7 +110,10 @@ export function retentionOf(context: StoreContext): Retention {
 
 /** Runs the retention rules in the process that writes the store. */
 export class RetentionRules {
-  /** Set on a node. Returns whether the node may apply rules at the moment. */
+  /**
+   * Set on a node. Returns whether the node may apply rules, for which it must have caught up and have a reliable
+   * clock.
+   */
   isFit: (() => Promise<boolean>) | undefined
   readonly #session: Session
   readonly #info: StoreInfo
@@ -126,7 +129,7 @@ export class RetentionRules {
   readonly #mutex = new Mutex()
   #pauseTimer: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
-  readonly #failed = new Set<string>()
+  readonly #warnedSteps = new Set<string>()
   /** The steps that failed when they last ran, as `problems()` lists them. */
   readonly #failing = new Map<string, TaskStatus>()
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
@@ -207,8 +210,8 @@ export class RetentionRules {
   }
 
   /**
-   * Records the rules in the log of a protected store, which authenticates them, in case an earlier release or a crash
-   * has left that undone.
+   * In a protected store, writes an anchor for the rules to the event log, so that a rollback of the state log is
+   * detected. An earlier release or a crash may have left the rules without one. See docs/internals/state.md.
    */
   async anchor(): Promise<void> {
     await this.#session.addon.anchorRules()
@@ -244,7 +247,7 @@ export class RetentionRules {
     this.#task.stop()
   }
 
-  /** Returns the time until the next run. */
+  /** Applies all rules, and returns the time until the next run. */
   async #applyAll(): Promise<number> {
     if (this.#info.readOnly) return Infinity
     if (this.isFit !== undefined && !(await this.isFit())) return MINUTE_MS
@@ -278,7 +281,7 @@ export class RetentionRules {
       }
     }
     const took = now() - startedAt
-    // Not awaited, because it may take long and must not delay the next run.
+    // Reclaiming space is not awaited, because it may take long and must not delay the next run.
     const task = 'remove from the files what retention rules have hidden'
     void run(task, () => this.#space.reclaim())
     for (const step of obsolete) this.#setStatus(step, undefined)
@@ -318,7 +321,7 @@ export class RetentionRules {
     }
   }
 
-  /** Yields the threads to other work, and lets the process exit if nothing else keeps it alive. */
+  /** Waits briefly, so that other work can use the threads, and the process can exit if nothing else keeps it alive. */
   #pause(): Promise<void> {
     return new Promise((resolve) => {
       this.#pauseTimer = setTimeout(resolve, 1).unref()
@@ -347,8 +350,8 @@ export class RetentionRules {
     } catch (error) {
       const status = `Could not ${task}, and will try again: ${(error as Error).message}`
       this.#setStatus(task, status)
-      if (this.#task.isStopped || this.#failed.has(task)) return
-      this.#failed.add(task)
+      if (this.#task.isStopped || this.#warnedSteps.has(task)) return
+      this.#warnedSteps.add(task)
       warn('TETRALOG_RETENTION_FAILED', status)
     }
   }

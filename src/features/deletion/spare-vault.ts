@@ -13,7 +13,10 @@ import type { RecordedEvent } from '../../types/index.js'
 
 const VAULT_EVENTS = [{ fact: [KEY, ERASED] }, { entity: [{ exact: MASTER_KEYS }] }]
 const TAGGED_ERASURES = [{ fact: [ERASED], tags: { any: [VAULT_TAG] } }]
-/** The newest keys may have been redacted, or appended by another program. */
+/**
+ * The number of keys that are examined. One is not enough, because the newest keys may have been redacted, or appended
+ * by another program.
+ */
 const SAMPLED_KEYS = 100
 
 /** Spares a vault's events among those that are due to expire, and returns whether there were any. */
@@ -24,7 +27,10 @@ export async function spareVault(session: Session, expiry: NativeExpiry): Promis
   return true
 }
 
-/** Other stores may use a vault's facts too, so this looks for a tagged erasure or a wrapped key. */
+/**
+ * Whether the store is a vault. Other stores may use the same fact names, so this looks for a tagged erasure or a
+ * wrapped key.
+ */
 async function hasVaultEvents(session: Session): Promise<boolean> {
   const newest = { backwards: true, limit: SAMPLED_KEYS, decrypt: false }
   // An erasure is appended before its key is deleted, so reading in this order cannot miss both.

@@ -25,8 +25,8 @@ import { type Guard, writeGuard } from './guard.js'
 export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
 
 /**
- * Packs the options into an append's header and after it, and stores the signal in `append`. Returns whether `expect`
- * is set.
+ * Packs the options into an append's header and the bytes that follow it, and stores the signal in `append`. Returns
+ * whether `expect` is set.
  */
 export function writeOptions(
   packer: Packer,

@@ -9,6 +9,9 @@ export interface AppendTarget
   > {
   /** Adds the retry headers that a submission needs for RPC. */
   addRetryHeaders?(submission: Uint8Array): Uint8Array
-  /** Cancels an append unless it was already sent. Returns whether it was cancelled. With `awaitsSent`, a sent one still gets its outcome. */
+  /**
+   * Cancels an append unless it was already sent, and returns whether it was cancelled. If `awaitsSent` is set, an
+   * append that was already sent still receives its outcome.
+   */
   withdraw?(sequence: number, awaitsSent: boolean): boolean
 }

@@ -55,7 +55,9 @@ function writeCondition(
   writeFilters(packer, hook?.(filters, afterAt, `${argument}.match`) ?? filters)
 }
 
-/** Explains the common mistakes of passing a query, the result of its boundary(), or a filter in place of a condition. */
+/**
+ * Explains the common mistakes of passing a query, the result of its boundary(), or a filter in place of a condition.
+ */
 function refuseMistakenCondition(value: object, argument: string): void {
   if ('match' in value) return
   if ('boundary' in value) {

@@ -1,3 +1,4 @@
+// Validates the option `durability` of an append, and declares how the append queue waits for the bucket.
 import { oneOf } from '../../base/validate/options.js'
 import { DURABILITY } from '../../native/layouts.js'
 import type { AppendOptions, Durability, Receipt } from '../../types/index.js'
@@ -11,8 +12,11 @@ export function durabilityNumber(value: unknown, argument: string): number {
   return DURABILITY[level === 'bucket' ? 'sync' : level]
 }
 
-/** Reads an option before the append is packed. If it cannot be read, packing refuses the append. */
-export function peek<K extends 'durability' | 'signal'>(
+/**
+ * Reads an option before the append is packed. An error from a getter is ignored here, because packing reports it
+ * later.
+ */
+export function peekOption<K extends 'durability' | 'signal'>(
   options: unknown,
   name: K,
 ): AppendOptions[K] {
@@ -23,7 +27,7 @@ export function peek<K extends 'durability' | 'signal'>(
   }
 }
 
-/** What appends need of `BucketDurability`. */
+/** The methods of `BucketDurability` that appends use. */
 export interface BucketWait {
   appliesToAppend(options: unknown): boolean
   refuseIfUnavailable(): void

@@ -10,7 +10,10 @@ export const UNSET = -1
 
 type GuardField = Exclude<keyof typeof GUARD, 'marker' | 'bytes'>
 
-/** `GUARD` describes the numbers. `facts` narrows the events of an entity whose deletion counts. */
+/**
+ * `GUARD` documents the numeric fields. If `facts` is set, only the deletion of an event with one of these facts makes
+ * the guard fail.
+ */
 export interface Guard extends Readonly<Record<GuardField, number>> {
   readonly facts: readonly string[] | undefined
 }
@@ -18,7 +21,7 @@ export interface Guard extends Readonly<Record<GuardField, number>> {
 const MARKER = Number.MAX_SAFE_INTEGER - 1
 const NAME = '$'
 const FIELDS = 6
-/** A fold that lists more facts is guarded as if it took all. */
+/** If a fold lists more facts than this, its guard covers all facts. */
 const MAX_FACTS = 256
 
 const TEMPLATE = Buffer.alloc(GUARD.bytes)
@@ -59,7 +62,10 @@ export function guardField(view: DataView, start: number, end: number, field: Gu
   return view.getFloat64(start + APPEND.bytes + GUARD[field], true)
 }
 
-/** Makes the appends fail that follow a packed one, because it is not stored as their commands have seen it. */
+/**
+ * Removes the token from a packed append's guard, so that the appends which depend on that token fail. A server calls
+ * this when its schema has changed a payload, because the following commands have decided on the unchanged payload.
+ */
 export function detachFollowers(append: Uint8Array): void {
   const view = viewOf(append)
   if (guardField(view, 0, append.length, 'token') !== UNSET)

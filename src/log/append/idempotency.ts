@@ -1,5 +1,5 @@
-// Appends with the same idempotency key, such as a command or a step of a job, are stored once. The ids of their events are
-// derived from the key. The first append for a key wins, whatever a later one contains.
+// Stores appends with the same idempotency key only once. The key identifies, for example, a command or a step of a
+// job, and the ids of the events are derived from it. The first append with a key wins, whatever a later one contains.
 
 import { afterAppend, fromNative } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
@@ -9,13 +9,16 @@ import type { Session } from '../read/session.js'
 import type { AppendQueue } from './append-queue.js'
 import { type EarlierAppend, earlierReceipt } from './receipt.js'
 
-/** Whether it is known, without waiting, that no append has this idempotency key. */
+/**
+ * Returns true if a synchronous lookup shows that no append has this idempotency key. False may also mean that the
+ * lookup would have to wait.
+ */
 export const isUnusedNow = ({ native }: Session, idempotencyKey: Uint8Array): boolean =>
   native.isUnusedNow?.(deriveIds(idempotencyKey, 1)) === true
 
 /**
- * Returns the receipt of the append with this idempotency key, or undefined if there is none. Pass `entity` if all its
- * events belong to one, because a compaction may have removed the name.
+ * Returns the receipt of the append with this idempotency key, or undefined if there is none. Pass `entity` if all
+ * events of the append belong to that entity, because a compaction may have purged its name from the log.
  */
 export async function receiptFor(
   session: Session,

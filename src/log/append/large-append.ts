@@ -9,24 +9,25 @@ import type { UncopiedPayload } from './event-packer.js'
 import { withdrawFrom } from './packed.js'
 import type { Submission } from './submission.js'
 
-// The number of bytes that are copied in one step. That takes up to half a millisecond if the memory is fresh.
+// The number of bytes that are copied in one step. A step takes up to half a millisecond if the memory is newly
+// allocated.
 const COPIED_BYTES = 256 * 1024
 // A margin on the estimated size, in case later events are longer. Moving the parts to a larger buffer would be slow.
-const RESERVE = 1.125
+const SIZE_MARGIN = 1.125
 
 export type StagingTarget = Pick<NativeStore, 'submit' | 'stage' | 'submitStaged' | 'unstage'>
 
 export class LargeAppend {
-  /** Reserved for this append from its first pause until it is handed over. */
+  /** The submission belongs to this append alone from its first pause until it is handed over. */
   readonly submission: Submission
-  /** Set while its submission waits for data keys. Nothing is handed over or packed until it resolves. */
+  /** Set while the submission waits for data keys. Nothing is handed over or packed until this promise resolves. */
   encrypting: Promise<void> | undefined
-  // Bytes of other appends that precede it in the submission.
+  // The size of the earlier appends that precede this append in the submission.
   #before: number
   #uncopied: UncopiedPayload | undefined
   #copiedBytes = 0
   #isPacked: boolean
-  // The async context of the caller. Getters and toJSON methods of its events may ask an AsyncLocalStorage.
+  // The caller's async context. Getters and toJSON() methods of the events may read an AsyncLocalStorage.
   readonly #context = new AsyncResource('tetralog.append')
 
   /** Takes over the submission in which the append paused. The first `before` bytes belong to earlier appends. */
@@ -49,8 +50,8 @@ export class LargeAppend {
     return withdrawFrom(this.submission.packer.bytes.subarray(0, this.#before), sequence)
   }
 
-  /** Hands over the appends that precede it. */
-  precede(native: StagingTarget): void {
+  /** Hands over the appends that precede this append in the submission. */
+  submitEarlier(native: StagingTarget): void {
     const { packer } = this.submission
     if (this.#before > 0) native.submit(packer.bytes.subarray(0, this.#before), false)
   }
@@ -58,10 +59,10 @@ export class LargeAppend {
   /** Stages the events that were packed before the pause. */
   begin(native: StagingTarget): void {
     const { packer } = this.submission
-    const totalBytes = this.submission.estimatedBytes * RESERVE
+    const totalBytes = this.submission.estimatedBytes * SIZE_MARGIN
     native.stage(packer.bytes.subarray(this.#before, packer.at), totalBytes)
     this.#before = 0
-    this.#staged()
+    this.#afterStaging()
   }
 
   /**
@@ -89,10 +90,10 @@ export class LargeAppend {
 
   #stage(native: StagingTarget): void {
     native.stage(this.submission.packer.written(), 0)
-    this.#staged()
+    this.#afterStaging()
   }
 
-  #staged(): void {
+  #afterStaging(): void {
     this.submission.packer.reset()
     this.#uncopied = this.submission.takeUncopied()
     this.#copiedBytes = 0

@@ -1,14 +1,17 @@
-// Decides whether the thread that has read an append also commits it. That saves waking a commit thread and being woken by
-// it, but the event loop waits for the sync. So it is done only while appends come one at a time and the disk is quick.
+// Decides whether the thread that has received an append also commits it. This saves two thread wake-ups, but blocks
+// the event loop during the sync. It is therefore done only while appends arrive one at a time and the disk is fast.
 // See docs/internals/append.md.
 
 import { now, perProcess, setImmediate } from '../../base/platform.js'
 
-/** The average time of a commit below which the disk counts as quick. */
+/** The disk counts as quick while the average commit takes less than this. */
 const QUICK_MS = 1
-/** The average is exponential, and covers about this many appends. */
+/** The exponential moving average of the commit time covers about this many appends. */
 const AVERAGED = 32
-/** The average at the start and after an overlap, so that a series of quick lone appends has to come first. */
+/**
+ * The average starts at this value, and is raised to it whenever appends overlap. It is above `QUICK_MS`, so several
+ * quick lone appends must complete before this thread commits any itself.
+ */
 const RESET_MS = 1.25
 
 const thread = perProcess(() => ({ quickMs: 0, commits: 0 }))
@@ -23,9 +26,12 @@ export const loneCommits = (): number => thread.commits
 
 export class LoneAppends {
   #averageMs = RESET_MS
-  /** When the lone append that is being committed arrived. */
+  /** The arrival time of the lone append that is being committed. */
   #beganAt: number | undefined
-  /** Appends that arrive while this thread commits are never pending together, but they are read in one turn of its event loop. */
+  /**
+   * Detects concurrent callers. Appends that arrive while this thread is blocked in a commit are never pending at the
+   * same time, but they are all read in the same turn of the event loop.
+   */
   #hasCommittedInTurn = false
 
   readonly #endTurn = (): void => {
@@ -33,8 +39,9 @@ export class LoneAppends {
   }
 
   /**
-   * Call this for every submission. Returns whether to commit it on this thread. `isAlone` says that it has one short append, and
-   * that no other is pending. `needsOnlySync` is asked last, whether the thread would wait for nothing but the disk.
+   * Returns whether to commit a submission on this thread. Call it for every submission. `isAlone` means that the
+   * submission is one short append, and that no other is pending. `needsOnlySync` returns whether the thread would wait
+   * only for the disk, and is called only if all other conditions hold.
    */
   begin(isAlone: boolean, needsOnlySync: () => boolean): boolean {
     const { quickMs } = thread

@@ -16,7 +16,7 @@ export interface UnpackedEvent {
   readonly payload: Buffer | undefined
 }
 
-/** `bounds` is the result of `eventBounds()`. */
+/** Splits a packed append into its events. `bounds` is the result of `eventBounds()`. */
 export const eventsOf = (append: Buffer, bounds: Uint32Array): Buffer[] =>
   Array.from(bounds.subarray(1), (end, nth) => append.subarray(bounds[nth], end))
 

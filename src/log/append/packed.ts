@@ -54,8 +54,8 @@ export function hasConditions(submission: Uint8Array): boolean {
 }
 
 /**
- * Copies a submission, and adds a retry header to each append. `from` is the lowest position at which one can be
- * stored.
+ * Copies a submission, and adds a retry header to each append. `from` is the lowest position at which any of the
+ * appends can be stored.
  */
 export function withRetryHeaders(
   submission: Uint8Array,
@@ -85,7 +85,10 @@ function writeSettings(view: DataView, headerAt: number, settings: AppendSetting
   view.setUint32(headerAt + RETRY_HEADER.durability, settings.durability, true)
 }
 
-/** Flags the retry headers of a submission as sent before, or writes a server's settings into them. */
+/**
+ * Marks the appends of a submission as resent if `isRepeated` is set, and writes a server's `settings` into their retry
+ * headers if those are given.
+ */
 export function updateRetryHeaders(
   submission: Uint8Array,
   isRepeated: boolean,
@@ -125,7 +128,10 @@ export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
   return append
 }
 
-/** Marks a cancelled append. It is not a valid durability, so every version of the engine rejects the append. */
+/**
+ * The durability byte of a cancelled append. It is not a valid durability, so every version of the engine rejects the
+ * append.
+ */
 const WITHDRAWN = 0xff
 
 /**
@@ -164,7 +170,10 @@ export function makeUnsatisfiable(
   view.setFloat64(versionAt, Number.MAX_SAFE_INTEGER, true)
 }
 
-/** Returns the offset of the kind in an append's first expected version by entity. A token's restriction may precede it. */
+/**
+ * Finds the first entry in an append's map of expected versions, and returns the offset of its kind. The restriction of
+ * a limited token may precede the entries, and is skipped.
+ */
 function firstExpectation(view: DataView, appendAt: number): number | undefined {
   const count = view.getUint32(appendAt + APPEND.expectCount, true)
   if (count === 0) return undefined

@@ -1,6 +1,7 @@
-// Appends that cannot be handed to the engine in the tick of their call. An append pauses if packing it would block the
-// event loop for too long, or if it needs data keys from the vault. Paused appends are continued one at a time, in later turns
-// of the event loop. All later appends wait behind them, so that the log keeps the order of the calls.
+// Handles appends that cannot be handed to the engine in the tick of their call. An append pauses if packing it would
+// block the event loop for too long, or if it needs data keys from the vault. Paused appends are continued one at a
+// time, in later turns of the event loop. All later appends wait behind them, so that the log keeps the order of the
+// calls.
 
 import { appendAborted, fromNative, overloaded } from '../../base/errors.js'
 import { packingBudget, type TurnBudget } from '../../base/loop/turn-budget.js'
@@ -9,8 +10,8 @@ import { LargeAppend, type StagingTarget } from './large-append.js'
 import type { PendingAppend } from './pending-appends.js'
 import type { Submission } from './submission.js'
 
-// Backpressure for a program that appends faster than the event loop can pack. Once MAX_PAUSED appends have paused, arrays of
-// up to LONG_EVENTS events are packed during the call, even if the turn's time budget is spent.
+// Backpressure for a program that appends faster than the event loop can pack. Once MAX_PAUSED appends have paused,
+// arrays of up to LONG_EVENTS events are packed during the call, even if the turn's time budget is spent.
 const MAX_PAUSED = 64
 const LONG_EVENTS = 2048
 // The maximum number of submissions that wait for the vault. Each takes 64 KiB.
@@ -47,7 +48,7 @@ export interface PausingQueue {
 
 export class PausedAppends {
   readonly #queue: PausingQueue
-  /** In the order of their calls. Only the first is being worked on. */
+  /** The paused appends, in the order of their calls. Only the first is being worked on. */
   readonly #appends: PausedAppend[] = []
   /** The last append of the queue's current submission and its offset, while that submission lacks data keys. */
   #lastWithoutKeys: { readonly pending: PendingAppend; readonly offset: number } | undefined
@@ -67,7 +68,9 @@ export class PausedAppends {
     return this.#lastWithoutKeys === undefined && this.#appends.length === 0
   }
 
-  /** Whether a paused append is being packed. A caller that sees this is a getter or toJSON() of one of its events. */
+  /**
+   * Whether a paused append is being packed. Only a getter or toJSON() of one of its events can observe this as true.
+   */
   get isPacking(): boolean {
     return this.#appends[0]?.large.submission.busy === true
   }
@@ -89,16 +92,16 @@ export class PausedAppends {
   }
 
   /**
-   * Records that the current submission lacks data keys, and that its last append begins at `offset`. It pauses only when it
-   * is about to be handed over, so that the appends of one tick share a request to the vault.
+   * Records that the current submission lacks data keys, and that its last append begins at `offset`. It pauses only
+   * when it is about to be handed over, so that the appends of one tick share a request to the vault.
    */
   needKeys(pending: PendingAppend, offset: number): void {
     this.#lastWithoutKeys = { pending, offset }
   }
 
   /**
-   * Returns whether the queue's current submission has to wait instead of being handed over. If it lacks data keys, it is
-   * paused here.
+   * Returns whether the queue's current submission has to wait instead of being handed over. If it lacks data keys, it
+   * is paused here.
    */
   holdBack(submission: Submission): boolean {
     const last = this.#lastWithoutKeys
@@ -106,7 +109,10 @@ export class PausedAppends {
     return this.#appends.length > 0
   }
 
-  /** Takes over the queue's current submission. Its last append begins at `offset`, and `isPacked` says if it is complete. */
+  /**
+   * Takes over the queue's current submission. Its last append begins at `offset`, and `isPacked` says if it is
+   * complete.
+   */
   pause(submission: Submission, pending: PendingAppend, offset: number, isPacked: boolean): void {
     const large = new LargeAppend(submission, offset, isPacked)
     this.#lastWithoutKeys = undefined
@@ -122,7 +128,9 @@ export class PausedAppends {
     while (this.#appends.length > 0 && this.#encrypting === undefined) this.#proceed(undefined)
   }
 
-  /** Cancels an append that has paused, or that precedes a paused one in its submission. Returns whether it was found. */
+  /**
+   * Cancels an append that has paused, or that precedes a paused one in its submission. Returns whether it was found.
+   */
   withdraw(pending: PendingAppend): boolean {
     const paused = this.#appends.find((one) => one.pending === pending)
     if (paused === undefined)
@@ -158,7 +166,7 @@ export class PausedAppends {
     if (first === undefined || target === undefined || this.#encrypting !== undefined) return
     first.hasBegun = true
     try {
-      first.large.precede(target)
+      first.large.submitEarlier(target)
       this.#queue.handedOverTo(first.pending.sequence)
       first.large.begin(target)
     } catch (error) {

@@ -57,7 +57,9 @@ export function searchableValuesOf(field: PayloadField, event: NamedEvent): Scal
 const lettersOf = (name: string): string => name.toLowerCase().replace(/[\s_-]/g, '')
 const withoutDigits = (name: string): string => name.replace(/\d/g, '')
 
-/** Whether two names differ by one typo. Short or numbered names often differ that little on purpose, and are excluded. */
+/**
+ * Whether two names differ by one typo. Short or numbered names often differ that little on purpose, and are excluded.
+ */
 const isOneEditApart = (one: string, other: string): boolean =>
   Math.max(one.length, other.length) >= 4 &&
   Math.abs(one.length - other.length) <= 1 &&
@@ -71,9 +73,10 @@ export function isNearlySame(one: string, other: string): boolean {
 }
 
 /**
- * Checks a listed name that the payload lacks. Throws if it is a path into an encrypted field, or a misspelling of such
- * a field. Any other missing name is assumed to be an optional field. A name that is one letter off may be optional
- * too, so it only causes a warning unless `isStrict` is set.
+ * Checks a field name that the caller has listed, but that the payload lacks. Throws if the name is a path into an
+ * encrypted field, or differs from such a field only in case or separators. A name that is one letter off may be an
+ * optional field, so it only causes a warning unless `isStrict` is set. Any other name is assumed to be an optional
+ * field.
  */
 export function refuseMistypedName(
   name: string,

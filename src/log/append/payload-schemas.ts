@@ -45,7 +45,7 @@ class ValidatedPayload {
 /** The payload of an exported event. It is already the output of a schema, so it is validated but stored unchanged. */
 export class ExportedPayload {
   readonly payload: unknown
-  /** Set for the remains of a redacted payload, which would match no schema and are not validated. */
+  /** Set for what is left of a redacted payload. It would match no schema, so it is not validated. */
   readonly isOpaque: boolean
 
   constructor(payload: unknown, isOpaque: boolean) {
@@ -66,11 +66,11 @@ interface UnsettledAppends {
  */
 const asyncSchemaErrors = new WeakSet<object>()
 
-/** What a server does with payloads that it cannot read. */
+/** A server's rules for encrypted payloads (envelopes), which it cannot validate. */
 export interface EnvelopeRules {
   /** The facts whose payloads may be envelopes. */
   readonly encrypted: ReadonlySet<string>
-  /** The declared facts, whose payloads must be envelopes. */
+  /** The facts that are declared as personal. Their payloads must be envelopes. */
   readonly personal: Declarations
 }
 
@@ -111,7 +111,7 @@ interface ZodConversion {
 export class PayloadSchemas {
   /** Undefined in a server, which has no folds or handlers of the program. */
   requiredFields: RequiredFields | undefined
-  /** Errors must not quote the payloads of declared facts. */
+  /** Identifies the facts that are declared as personal, whose payloads must not be quoted in errors. */
   declarations: KnownDeclarations | undefined
   /** A server lowers this to its store's limit. */
   maxPayloadBytes = PAYLOAD_MAX_BYTES
@@ -151,7 +151,7 @@ export class PayloadSchemas {
     return additionalProperties === false ? properties && Object.keys(properties) : undefined
   }
 
-  /** Describes what the schema of a fact returns, if it implements Standard JSON Schema. */
+  /** Returns the JSON Schema of the output of a fact's schema, if that schema implements Standard JSON Schema. */
   outputOf(fact: string, libraryOptions?: object): JsonSchema | undefined {
     try {
       const standard = this.#byFact?.get(fact)?.['~standard'] as JsonSchemaSource | undefined
@@ -173,10 +173,10 @@ export class PayloadSchemas {
     isEncrypted: boolean,
   ): unknown {
     if (given instanceof ValidatedPayload) return given.payload
-    if (this.personal?.has(fact) && isEnvelopeType(contentType)) return plain(given)
+    if (this.personal?.has(fact) && isEnvelopeType(contentType)) return unwrapped(given)
     const schema = this.#byFact?.get(fact)
     if (schema === undefined) {
-      if (this.#byFact === undefined || isSystemEvent(entity, fact)) return plain(given)
+      if (this.#byFact === undefined || isSystemEvent(entity, fact)) return unwrapped(given)
       throw invalidArgument(
         `${event}.fact`,
         `is ${describe(fact)}, for which there is no schema`,
@@ -184,10 +184,11 @@ export class PayloadSchemas {
       )
     }
     const argument = `${event}.payload`
-    if (this.#isOpaque(fact, given, contentType, argument)) return plain(given)
-    const value = this.#readable(plain(given), contentType, argument)
+    if (this.#isOpaque(fact, given, contentType, argument)) return unwrapped(given)
+    const value = this.#decodeWithinLimit(unwrapped(given), contentType, argument)
     const result = validate(schema, value, argument, isEncrypted)
-    if (!isThenable(result)) return outcome(result, value, given, fact, argument, isEncrypted)
+    if (!isThenable(result))
+      return payloadToStore(result, value, given, fact, argument, isEncrypted)
     // This promise is discarded. append() runs the schema again, and awaits it.
     result.then(undefined, () => {})
     this.#hasAsyncSchema = true
@@ -200,14 +201,14 @@ export class PayloadSchemas {
   }
 
   /** Decodes a payload for its schema, unless it is too large to be stored. */
-  #readable(payload: unknown, contentType: unknown, argument: string): unknown {
+  #decodeWithinLimit(payload: unknown, contentType: unknown, argument: string): unknown {
     const encoded = isRawJson(payload) ? payload.rawJSON : isUint8(payload) ? payload : ''
     if (encoded.length > this.maxPayloadBytes)
       throw limitExceeded(argument, 'bytes', this.maxPayloadBytes, Buffer.byteLength(encoded))
-    return readable(payload, contentType, argument)
+    return decodePayload(payload, contentType, argument)
   }
 
-  /** The facts that a server declares itself. Their envelopes pass without a schema. */
+  /** The facts that the server itself declares as personal. Their envelopes are accepted without a schema. */
   get personal(): Declarations | undefined {
     return this.#rules?.personal
   }
@@ -290,10 +291,10 @@ export class PayloadSchemas {
       return event
     const isEncrypted =
       encrypt !== undefined || this.declarations?.personal?.facts.has(fact as string) === true
-    const value = this.#readable(plain(payload), contentType, argument)
+    const value = this.#decodeWithinLimit(unwrapped(payload), contentType, argument)
     try {
       const result = await validate(schema, value, argument, isEncrypted)
-      const answer = outcome(result, value, payload, fact as string, argument, isEncrypted)
+      const answer = payloadToStore(result, value, payload, fact as string, argument, isEncrypted)
       return { ...event, payload: new ValidatedPayload(answer, value) }
     } catch (error) {
       throw schemaFailed(argument, error, isEncrypted)
@@ -307,13 +308,15 @@ interface JsonSchemaSource {
   }
 }
 
-const plain = (given: unknown): unknown =>
+const unwrapped = (given: unknown): unknown =>
   given instanceof ExportedPayload ? given.payload : given
 
 /** Returns the value that a schema receives for a payload, or undefined if that is malformed. */
 export function schemaInputOf(given: unknown, contentType: unknown): unknown {
   try {
-    return given instanceof ValidatedPayload ? given.input : readable(plain(given), contentType, '')
+    return given instanceof ValidatedPayload
+      ? given.input
+      : decodePayload(unwrapped(given), contentType, '')
   } catch {
     return undefined
   }
@@ -345,7 +348,7 @@ function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): E
 const WITHHELD = 'the reason is withheld, because it may quote a payload that is to be encrypted'
 
 /** Returns the payload to store, or throws the issues that the schema found. */
-function outcome(
+function payloadToStore(
   result: Result,
   value: unknown,
   given: unknown,
@@ -366,7 +369,7 @@ function outcome(
   }
   if (given instanceof ExportedPayload) return given.payload
   if (value === given) return result.value
-  // JSON that came as text is stored as it is, unless the schema has changed something.
+  // JSON that was passed as text is stored unchanged, unless the schema has modified the value.
   if (isDeepStrictEqual(result.value, value)) return given
   if (typeof value === 'string') return result.value
   const json = isRawJson(given) ? given.rawJSON : textOf(given as Uint8Array)
@@ -377,7 +380,7 @@ const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8')
 
 /** Returns a payload as readers will see it. JSON and text that were passed as bytes are decoded. */
-function readable(payload: unknown, contentType: unknown, argument: string): unknown {
+function decodePayload(payload: unknown, contentType: unknown, argument: string): unknown {
   if (isRawJson(payload)) return parseJson(payload.rawJSON)
   const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined
   if ((kind !== PAYLOAD_KIND.json && kind !== PAYLOAD_KIND.text) || !isBytes(payload, argument))

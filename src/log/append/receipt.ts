@@ -23,7 +23,7 @@ export class Outcomes {
     return this.#at >= this.#bytes.length
   }
 
-  /** Bytes of the outcomes before the current one. */
+  /** The byte offset of the current outcome. */
   get offset(): number {
     return this.#at
   }
@@ -54,7 +54,7 @@ export class Outcomes {
     return this.#status() === OUTCOME_STATUS.new && this.count > 0
   }
 
-  /** The position of its first event. */
+  /** The position of the append's first event. */
   get position(): number {
     return this.#view.getFloat64(this.#at + OUTCOME.position, true)
   }
@@ -137,7 +137,7 @@ export function failedOutcomes(sequences: readonly number[], error: object): Uin
 
 /**
  * Creates the receipt of an append that was stored earlier. If an entity's name was purged, `known` is used in its
- * place, or else the entity is omitted from `versions`.
+ * place. Without `known`, that entity is omitted from `versions`.
  */
 export function earlierReceipt({ position, events, deleted }: EarlierAppend, known = ''): Receipt {
   const versions = newVersions()
@@ -155,11 +155,11 @@ export function earlierReceipt({ position, events, deleted }: EarlierAppend, kno
   }
 }
 
-/** An append that is stored, as the engine describes it. */
+/** A stored append, as the engine describes it. */
 export interface EarlierAppend {
   readonly position: number
   readonly events: readonly (readonly [entity: string, version: number])[]
-  /** Whether any of its events is now hidden. */
+  /** Whether any of the append's events is hidden. */
   readonly deleted: boolean
 }
 
@@ -171,7 +171,7 @@ function newVersions(): Map<string, number> {
 // Defined on each map and not enumerable, so that receipts equal plain objects with plain maps.
 const versionsToJson: PropertyDescriptor & ThisType<ReadonlyMap<string, number>> = {
   value(key?: string) {
-    // Test runners call it without a key to show the value.
+    // Test runners call toJSON() without a key when they print a value, and should see the Map itself.
     return key === undefined ? this : Object.fromEntries(this)
   },
 }
@@ -206,8 +206,8 @@ class LazyVersions {
 
 const LAZY_VERSIONS = Symbol('versions')
 
-// All receipts share one getter. V8 would retain an object with its own getter until the next full collection, and copy
-// it twice before that, together with its list of entities.
+// All receipts share one getter. If each receipt had its own, V8 would retain the receipt and its list of entities
+// until the next full garbage collection, and copy them twice before then.
 const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: LazyVersions }> = {
   configurable: true,
   enumerable: true,
@@ -216,10 +216,16 @@ const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: 
   },
 }
 
-/** The errors that the engine returns for an append which admission made unsatisfiable. They are replaced by the real error. */
+/**
+ * To reject an append without disturbing the order of outcomes, admission gives it a precondition that cannot hold. The
+ * engine then returns one of these errors, and `withErrors()` replaces it with the real reason.
+ */
 const STAND_INS = ['ERR_WRONG_EXPECTED_VERSION', 'ERR_POSITION_AHEAD'] as const
 
-/** `errors` has the reasons why appends were refused, by their index in the submission. */
+/**
+ * Replaces the engine's errors for the appends that admission has rejected. `errors` has the real errors, keyed by each
+ * append's index in the submission.
+ */
 export function withErrors(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
   if (errors.size === 0) return bytes
   const parts: Uint8Array[] = []

@@ -4,11 +4,11 @@ import { RESERVED_PREFIX } from '../../base/system-events.js'
 import { APPEND, EVENT, RETRY_HEADER } from '../../native/layouts.js'
 import { endsOf, viewOf } from './packed.js'
 
-/** The start of the error message. */
+/** The start of the error message for a caller that lacks the permission. */
 export const APPENDING_RESERVED = `Appending to an entity that begins with '${RESERVED_PREFIX}'`
 
 const PREFIX_BYTES = Buffer.from(RESERVED_PREFIX)
-/** The lengths of the texts that precede the tags of a packed event. */
+/** The header fields that hold the lengths of the texts before the tags of a packed event. */
 export const BEFORE_TAGS = [
   EVENT.entityLength,
   EVENT.factLength,

@@ -25,7 +25,7 @@ function movableNumbers(value: unknown, output: unknown, found = new Map<number,
   return found
 }
 
-/** Returns each plain value within an item of a list, with its path. */
+/** Returns a string `path=value` for each primitive value within a list item. */
 function leavesOf(value: unknown, path = ''): string[] {
   if (value instanceof JsonText) return [`${path}=${Number(value.rawJSON)}`]
   if (!isContainer(value)) return [`${path}=${String(value)}`]
@@ -58,7 +58,9 @@ export function withOriginalDigits(output: unknown, json: string, argument: stri
       'comes from a number with more digits than JavaScript can hold, so the schema saw it rounded: let the schema leave that number as it is, or send it as a string',
     )
 
-  /** `before` is the original value at the same path. If `mayHaveMoved` is set, it may belong to a different list item. */
+  /**
+   * `before` is the original value at the same path. If `mayHaveMoved` is set, it may belong to a different list item.
+   */
   function restored(value: unknown, before: unknown, mayHaveMoved: boolean): unknown {
     if (value === before) return value
     const digits = before instanceof JsonText ? before.rawJSON : undefined

@@ -1,5 +1,6 @@
-// Refuses an append whose condition looks for a value as the caller wrote it, while the schema stores it in another form,
-// such as lower case. That condition would never find a duplicate, and neither would one that looks for an item of a list.
+// Detects append conditions that could never find the duplicate that they are meant to prevent. One such condition
+// searches for a value as the caller wrote it, although the schema stores it in another form, such as lower case.
+// Another searches for an item of a list, which payload filters cannot match.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -21,7 +22,10 @@ interface FieldTest {
 /** The values of a payload in each tested field. */
 type Values = ReadonlyMap<string, readonly Scalar[]>
 
-/** A copy of a flat payload, or else its values. */
+/**
+ * A payload before its schema ran: a shallow copy if the payload is flat, and otherwise the values of its tested
+ * fields.
+ */
 type Captured = Readonly<Record<string, unknown>> | Values
 
 const NO_FILTERS: readonly CheckedFilter[] = []
@@ -36,7 +40,7 @@ const isFlat = (payload: unknown): payload is Record<string, unknown> =>
 export class SoughtValues {
   readonly #declarations: KnownDeclarations | undefined
   #filters: readonly CheckedFilter[] = NO_FILTERS
-  /** By the field's path. They are made on demand, because a schema usually changes nothing. */
+  /** The tests, keyed by the field's path. They are built on demand, because a schema usually changes nothing. */
   readonly #tests = new Map<string, FieldTest[]>()
 
   constructor(declarations?: KnownDeclarations) {
@@ -52,7 +56,7 @@ export class SoughtValues {
     if (this.#tests.size > 0) this.#tests.clear()
   }
 
-  /** Takes the filters of a condition as they are packed. */
+  /** Records the filters of a condition while it is being packed. */
   add(filters: readonly CheckedFilter[]): void {
     const mayTest =
       this.#declarations?.personal !== undefined || filters.some(({ payload }) => payload)
@@ -83,7 +87,10 @@ export class SoughtValues {
     this.#addTest(path.join('\0'), { filter, path, seeks: (value) => values.has(value) })
   }
 
-  /** Call this before the schema runs, because that may change the payload in place. */
+  /**
+   * Records a payload's values for `refuseChanged()`. Call it before the schema runs, because a schema may change the
+   * payload in place.
+   */
   capture(payload: unknown): Captured {
     return isFlat(payload) ? { ...payload } : this.#valuesIn(payload)
   }
@@ -105,9 +112,13 @@ export class SoughtValues {
     return values.filter((value) => tests.some(({ seeks }) => seeks(value))).length
   }
 
-  /** For a store without schemas. It only warns, because other events of the fact may have a single value there. */
+  /**
+   * Warns if a condition searches for an item of a list, in a store without schemas. This is not an error, because
+   * other events of the fact may have a single value in that field.
+   */
   warnOfLists(fact: string, payload: unknown): void {
-    // A store has many submissions, and a server more for its limited tokens, but they share their declarations.
+    // The warning is issued once per store. A store has many submissions, but they all share one declarations object,
+    // so that object identifies the store.
     const owner = this.#declarations ?? this
     if (this.isEmpty || hasWarned(owner, 'list')) return
     let value = payload
@@ -121,7 +132,10 @@ export class SoughtValues {
     }
   }
 
-  /** `input` is the result of `capture()` for the schema's input, and `event` the event's name in error messages. */
+  /**
+   * Throws if a condition would miss the event as it is stored. `input` is the result of `capture()`, `output` is the
+   * schema's output, and `event` is the event's name in error messages.
+   */
   refuseChanged(fact: string, input: Captured, output: unknown, event: string): void {
     if (
       !(input instanceof Map) &&
@@ -161,11 +175,14 @@ export class SoughtValues {
   }
 }
 
-/** A filter that names other facts too may be meant for those. */
+/**
+ * Whether a filter names only this fact. If it names other facts too, its payload condition may be meant for their
+ * events.
+ */
 const isOnlyFor = (filter: CheckedFilter, fact: string): boolean =>
   filter.fact?.length === 1 && filter.fact[0] === fact
 
-/** Parsing a longer payload would hold up a server's other clients. */
+/** Longer payloads are not checked for lists, because parsing them would delay a server's other clients. */
 const MAX_PARSED_LENGTH = 4096
 
 const parsedForLists = (json: string): unknown =>
@@ -186,7 +203,10 @@ function pathToList(wanted: unknown, value: unknown): string[] | undefined {
   return undefined
 }
 
-/** Only the blind index finds the items of a list. */
+/**
+ * Whether a payload filter tests a field that holds a list. Only a search of the blind index can match the items of a
+ * list.
+ */
 function isMissedList({ filter, path }: FieldTest, fact: string, payload: unknown): boolean {
   const isPlain = filter.payload !== undefined && Object.hasOwn(filter.payload, path[0] ?? '')
   if (!isPlain || !isOnlyFor(filter, fact)) return false
@@ -199,7 +219,9 @@ function without(values: readonly Scalar[], others: readonly Scalar[]): Scalar[]
   return [...left]
 }
 
-/** Returns the values at a path, once the payload is JSON. A list stands for each of its items. */
+/**
+ * Returns the values that a payload has at a path once it is serialised as JSON. A list contributes each of its items.
+ */
 function valuesAt(given: unknown, path: readonly string[], isItem = false): Scalar[] {
   const { toJSON } = (given ?? {}) as { toJSON?: unknown }
   const value: unknown = typeof toJSON === 'function' ? toJSON.call(given) : given

@@ -6,7 +6,7 @@ export interface SentValue extends NewValue {
   readonly before?: Uint8Array | null | undefined
 }
 
-/** Sets values of `meta` and snapshots, all or none. */
+/** Sets values of `meta` and snapshots atomically. */
 export const SET_VALUES: CallDeclaration<readonly SentValue[], void> = {
   name: 'setValues',
   action: 'meta.set() or snapshots.save()',

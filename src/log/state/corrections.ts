@@ -1,13 +1,17 @@
-// A program can correct a fold's state by saving or deleting its snapshot. The log shows no trace of that, so each such
-// write also sets a random number in the state log. A state in memory is used only while that number stays the same.
+// A program can correct a fold's state by saving or deleting its snapshot. The event log shows no trace of such a
+// correction, so each one also writes a new random number to the state log. A cached state is used only while that
+// number stays the same.
 import { randomBytes } from '../../base/platform.js'
 import type { NewValue } from '../writer.js'
 import { isKeyOfNewest } from './saved-states.js'
 import type { StateLog } from './state-log.js'
 
-/** The number's name among the snapshots. */
+/** The name under which the number is stored, among the values of the kind `snapshot`. */
 export const CORRECTION = 'correction'
-/** It follows a head of length 0, so that it cannot be mistaken for a state. */
+/**
+ * The offset and length of the number in its value. The zeros before it read as a head of length 0, so the value cannot
+ * be mistaken for a state.
+ */
 const [AT, BYTES] = [4, 6]
 
 /** No fold reads an unnamed snapshot, or one that is kept under its version. */
@@ -18,19 +22,19 @@ export function newCorrection(): NewValue {
   return { kind: 'snapshot', name: CORRECTION, value, restsOn: -1 }
 }
 
-/** Returns what a program must write together with the snapshots of these names. */
+/** Returns the correction that must be committed together with these snapshots, or nothing if no fold reads them. */
 export const correctionFor = (names: readonly string[]): NewValue[] =>
   names.some(isReadByFolds) ? [newCorrection()] : []
 
 export const decodeCorrection = (value: Uint8Array | undefined): number =>
   value?.subarray(AT, AT + BYTES).reduce((sum, byte) => sum * 256 + byte, 0) ?? 0
 
-/** Returns the current number, or undefined if that would have to wait. */
+/** Reads the current number synchronously. Returns undefined if the read would have to wait. */
 export function correctionNow(state: StateLog): number | undefined {
   const value = state.snapshotNow(CORRECTION)
   return value === null ? undefined : decodeCorrection(value)
 }
 
-/** Like a snapshot, a number that cannot be read counts as absent. */
+/** Reads the current number. An unreadable number counts as absent, as an unreadable snapshot does. */
 export const readCorrection = (state: StateLog): Promise<number> =>
   state.get('snapshot', CORRECTION).then(decodeCorrection, () => 0)

@@ -1,10 +1,11 @@
 // A priority queue of (due time, position) pairs, which lives in the state log and may be far larger than memory.
 //
-// It is a small LSM tree. New entries collect in a heap. A save writes them as a sorted run, merged with the runs of a similar size,
-// so a million entries make only a few runs. A run is split into pages, and only the page at its front is ever in memory.
+// It is a small LSM tree. New entries collect in a heap. A save writes them as a sorted run, merged with the runs of a
+// similar size, so a million entries make only a few runs. A run is split into pages, and only the page at its front is
+// ever in memory.
 //
-// The queue writes nothing itself. Its owner stores `unsavedPages` and `snapshot()`, together with whatever must be atomic with
-// them. Calls of the async methods must not overlap.
+// The queue writes nothing itself. Its owner stores `unsavedPages` and `snapshot()`, together with whatever must be
+// atomic with them. Calls of the async methods must not overlap.
 import { Heap } from '../../base/heap.js'
 import { randomUUID } from '../../base/platform.js'
 import { SIZES } from '../../base/sizes.js'
@@ -32,7 +33,9 @@ export interface SavedQueue {
   readonly entries: readonly DueEntry[]
 }
 
-/** Each page starts with one pair that describes the later pages of its run: their first due time and lowest position. */
+/**
+ * Each page starts with one pair that describes the later pages of its run: their first due time and lowest position.
+ */
 const HEADER = 2
 const MAX_HEAP_ENTRIES = 65_536
 /** Runs are not merged beyond this size, which limits a save to 4 MiB of pages. */
@@ -47,7 +50,7 @@ const pairAt = (pairs: Float64Array, at: number): DueEntry => [
 ]
 
 export class DueQueue {
-  /** The pages that the next save has to write, by name. Undefined removes one. */
+  /** The pages that the next save has to write, by name. An undefined value removes the page. */
   readonly unsavedPages = new Map<string, Uint8Array | undefined>()
   readonly #prefix: string
   readonly #readPage: (name: string) => Promise<Uint8Array>
@@ -55,7 +58,7 @@ export class DueQueue {
   #runs: Run[]
   #minPosition: number | undefined
 
-  /** The names of its pages begin with `prefix`. */
+  /** The names of the queue's pages begin with `prefix`. */
   constructor(
     prefix: string,
     readPage: (name: string) => Promise<Uint8Array>,
@@ -102,7 +105,9 @@ export class DueQueue {
     if (this.#heap.items.length === MAX_HEAP_ENTRIES) this.#addRun(this.#drainHeap())
   }
 
-  /** Moves due entries to `taken`, earliest first, until it has `limit` items. No entry is lost if reading a page fails. */
+  /**
+   * Moves due entries to `taken`, earliest first, until it has `limit` items. No entry is lost if reading a page fails.
+   */
   async takeDue(now: number, taken: DueEntry[], limit: number): Promise<void> {
     while (taken.length < limit) {
       let [entry, from]: [DueEntry | undefined, Run | undefined] = [this.#heap.first, undefined]
@@ -159,7 +164,10 @@ export class DueQueue {
     this.#minPosition = undefined
   }
 
-  /** Removes the entries whose positions `select` returns. It reads the whole queue, and passes it in several parts. */
+  /**
+   * Removes the entries whose positions `select` returns. This reads the whole queue, and calls `select` once for each
+   * run and once for the heap.
+   */
   async remove(select: (positions: number[]) => Promise<ReadonlySet<number>>): Promise<void> {
     const without = async (pairs: Float64Array): Promise<Float64Array> => {
       const removed = await select([...pairs.filter((_, at) => at % 2 === 1)])
@@ -200,7 +208,7 @@ export class DueQueue {
     }
   }
 
-  /** Notes that these pages are stored. */
+  /** Records that the owner has stored these pages. */
   saved(pages: Iterable<readonly [name: string, page: Uint8Array | undefined]>): void {
     for (const [name, page] of pages)
       if (this.unsavedPages.get(name) === page) this.unsavedPages.delete(name)
@@ -221,7 +229,7 @@ export class DueQueue {
     const [id, length] = [randomUUID().replaceAll('-', '').slice(0, 12), pairs.length / 2]
     if (length === 0) return
     const run: Run = { id, length, next: 0, dueAt: Infinity, minPosition: Infinity }
-    // Backwards, because each header describes the pages after it.
+    // The pages are built from last to first, because each header describes the pages after it.
     for (
       let index = length - 1 - ((length - 1) % SIZES.pageEntries);
       index >= 0;
@@ -257,7 +265,7 @@ export class DueQueue {
   async #pageOf(run: Run, index: number): Promise<Float64Array> {
     const name = this.#nameOf(run, index)
     if (run.page !== undefined && name === this.#nameOf(run, run.next)) return run.page
-    // The copy is aligned, which the bytes may not be.
+    // Copy the bytes, because a Float64Array needs an aligned buffer of its own.
     const bytes = new Uint8Array(this.unsavedPages.get(name) ?? (await this.#readPage(name)))
     return new Float64Array(bytes.buffer)
   }

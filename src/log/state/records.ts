@@ -2,7 +2,7 @@
 import { parseJson, stringifyJson } from '../../base/platform.js'
 
 export function encodeRecord(record: object): Uint8Array {
-  // Clocks in filters are bytes.
+  // The clock bounds of filters are byte arrays, which JSON cannot represent.
   const text = stringifyJson(record, (_, value: unknown) =>
     value instanceof Uint8Array ? { $bytes: Buffer.from(value).toString('hex') } : value,
   )

@@ -32,7 +32,7 @@ type RuleScope = Pick<CheckedRule, 'match' | 'behindSnapshot'>
 interface SavedRule extends CheckedRule {
   /** Set by older versions if no rule of this name had hidden events with another `match`. */
   readonly isOnly?: true
-  /** The rule's scope when older versions hid events by it, if it has changed since. */
+  /** The scope that the rule had when older versions hid events by it. It is set if the rule has changed since. */
   readonly taking?: RuleScope
   readonly isDeleted?: true
 }
@@ -43,7 +43,7 @@ const decode = (bytes: Uint8Array): SavedRule => decodeRecord(bytes) as SavedRul
 const legacyScopeOf = (rule: SavedRule): RuleScope | undefined =>
   rule.taking ?? (rule.isOnly ? rule : undefined)
 
-const withoutNotes = ({ isOnly: _, taking: __, ...rule }: SavedRule): CheckedRule => rule
+const withoutLegacyFields = ({ isOnly: _, taking: __, ...rule }: SavedRule): CheckedRule => rule
 
 export const ruleRecords = (session: Session, state: StateLog): RuleRecords =>
   new RuleRecords(state, (name) => session.native.hasExpiredBy(name))
@@ -62,7 +62,7 @@ export class RuleRecords {
   async *list(): AsyncGenerator<readonly CheckedRule[], void> {
     for await (const page of decoded(this.#state.listAll('retention', ''))) {
       const present = page.filter(({ isDeleted }) => isDeleted === undefined)
-      yield present.map(withoutNotes)
+      yield present.map(withoutLegacyFields)
     }
   }
 
@@ -76,33 +76,34 @@ export class RuleRecords {
 
   async get(name: string): Promise<CheckedRule | undefined> {
     const rule = await this.#get(name)
-    return rule && !rule.isDeleted ? withoutNotes(rule) : undefined
+    return rule && !rule.isDeleted ? withoutLegacyFields(rule) : undefined
   }
 
   /** Saves a rule. Returns false if it was already saved unchanged. */
   async set(rule: CheckedRule, effect: Committer): Promise<boolean> {
     const before = (await this.#get(rule.name)) ?? undefined
-    const record = encodeRecord({ ...rule, ...(await this.#notes(before)) })
+    const record = encodeRecord({ ...rule, ...(await this.#legacyFields(before)) })
     const isSame = before !== undefined && Buffer.compare(encodeRecord(before), record) === 0
-    // Write even an unchanged rule if rules with unknown names may be lost, because any write clears that condition.
-    if (isSame && !(await this.#lacksNames())) return false
+    // If rules with unknown names may be lost, even an unchanged rule is written, because any write clears that
+    // condition.
+    if (isSame && !(await this.#mayHaveLostUnknownRules())) return false
     await effect.commit([{ kind: 'retention', name: rule.name, value: record, restsOn: -1 }])
     return true
   }
 
-  /** Removes a rule, and returns whether it was there, or may have been. */
+  /** Removes a rule. Returns true if the rule existed, or may have been lost. */
   async delete(name: string, effect: Committer): Promise<boolean> {
     const before = await this.#get(name)
     if (before === undefined || before?.isDeleted) return false
-    const notes = await this.#notes(before ?? undefined)
-    const rest = notes && encodeRecord({ ...before, ...notes, isDeleted: true })
+    const legacy = await this.#legacyFields(before ?? undefined)
+    const rest = legacy && encodeRecord({ ...before, ...legacy, isDeleted: true })
     await effect.commit([{ kind: 'retention', name, value: rest, restsOn: -1 }], true)
     return true
   }
 
   /**
-   * Returns the names of the rules that expire nothing that a state needs. It lists only rules with tombstones from older
-   * releases, because those tombstones do not record which facts expired.
+   * Returns the names of the rules that expire nothing that a state needs. It lists only rules with tombstones from
+   * older releases, because those tombstones do not record which facts expired.
    */
   async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
@@ -120,7 +121,9 @@ export class RuleRecords {
     return unrelated
   }
 
-  async #notes(before: SavedRule | undefined): Promise<Pick<SavedRule, 'taking'> | undefined> {
+  async #legacyFields(
+    before: SavedRule | undefined,
+  ): Promise<Pick<SavedRule, 'taking'> | undefined> {
     const taking =
       before && (await this.#hasLegacyHidden(before.name)) ? legacyScopeOf(before) : undefined
     if (taking === undefined) return undefined
@@ -139,7 +142,7 @@ export class RuleRecords {
     }
   }
 
-  async #lacksNames(): Promise<boolean> {
+  async #mayHaveLostUnknownRules(): Promise<boolean> {
     for await (const page of this.#state.find('retention', '')) {
       if (page.some(({ name, value }) => name === '' && value === undefined)) return true
     }

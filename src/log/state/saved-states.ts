@@ -24,7 +24,7 @@ export interface SavedHead {
   /** Undefined if this runtime cannot read the native head, although `hasMetadata` is set. */
   readonly metadata?: unknown
   readonly hasMetadata?: true
-  /** The runtime that has serialised the state. Older releases do not record this. */
+  /** The runtime that serialised the state. Older releases do not record this. */
   readonly runtime?: string
   /** Milliseconds since 1970. */
   readonly savedAt: number
@@ -36,9 +36,11 @@ export interface SavedHead {
   readonly filters?: readonly CheckedFilter[]
   /** The facts that the state depends on, or undefined for all. */
   readonly facts?: readonly string[] | undefined
-  /** The fold that computed the state, or `'program'` if the application saved it. Older versions did not record this. */
+  /**
+   * The fold that computed the state, or `'program'` if the application saved it. Older versions did not record this.
+   */
   readonly madeBy?: FoldFingerprint | 'program'
-  /** Where the rest of a large state is. */
+  /** Set if the state is so large that it is stored in separate values. */
   readonly parts?: Parts | undefined
 }
 
@@ -67,7 +69,10 @@ export interface SavedState extends SavedHead {
   readonly state: unknown
 }
 
-/** The name of a fold's newest state. The names of its kept versions and parts add a suffix without NUL. */
+/**
+ * The name of a fold's newest state. The names of its kept versions and of its parts are this key plus a suffix that
+ * contains no NUL.
+ */
 export type StateKey = string & { readonly isStateKey: never }
 
 /** The name prefix of all entity states. */
@@ -91,7 +96,7 @@ export const isEncryptedKey = (key: StateKey): boolean => key.split('\0').length
 export const plainKeyOf = (key: StateKey): StateKey =>
   isEncryptedKey(key) ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
 
-/** Whether a name is that of a newest state, and not of a kept one or a part. */
+/** Whether a name belongs to a fold's newest state, rather than to a kept version or a part. */
 export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')
 
 /** The name prefix of all states over filters. */
@@ -173,20 +178,20 @@ export function entityOfState(name: string): string | undefined {
 export const keptName = (key: StateKey, version: number): string =>
   key + String(Number.MAX_SAFE_INTEGER - version).padStart(16, '0')
 
-/** A value among the saved states. */
+/** An entry in the list of saved states. */
 export interface ListedState {
   readonly name: string
-  /** Undefined if it is lost. */
+  /** Undefined if the value is lost. */
   readonly value: Uint8Array | undefined
-  /** Undefined if it is lost, unreadable, or a part of a large state. */
+  /** Undefined if the value is lost, unreadable, or a part of a large state. */
   readonly head: SavedHead | undefined
   /** Undefined for a state over filters. */
   readonly entity: string | undefined
 }
 
 /**
- * Lists the saved states whose names begin with a prefix, in pages. This is the one list of everything that folds, projections and
- * the application have saved.
+ * Lists the saved states whose names begin with a prefix, in pages. The list covers everything that folds, projections
+ * and the application have saved.
  */
 export async function* listSavedStates(
   log: StateLog,
@@ -256,7 +261,7 @@ export function saveEncoded(
   return traced(channels.snapshot, { path, name, version, bytes: bytes.length }, save)
 }
 
-/** The size of the largest value that a state is saved as. Larger ones are divided. */
+/** The maximum size of a state that is saved as one value. Larger states are split into parts. */
 const PART_BYTES = 16 << 20
 /** Begins each part. It reads as a head of length 0, so a part cannot be mistaken for a state. */
 const PART_MARK = new Uint8Array(4)
@@ -317,7 +322,8 @@ export function renewedState(
 ): Uint8Array {
   const { nativeHead, state } = sectionsOf(bytes)
   const renewed = { ...head, forgettings: deletionEpoch }
-  // The runtime that has saved the state must still be able to read its native head.
+  // A native head that this runtime cannot read is kept as it is, because the runtime that saved the state must still
+  // be able to read it.
   const isKept = deletionEpoch === (head.forgettings ?? 0) || deserialised(nativeHead) === undefined
   return joinSections(isKept ? nativeHead : serialize(renewed), portableOf(renewed), state)
 }
@@ -327,7 +333,10 @@ export function withHead(head: SavedHead, state: Uint8Array): Uint8Array {
   return joinSections(serialize(head), portableOf(head), state)
 }
 
-/** Metadata need not be JSON, so only the native head has it. */
+/**
+ * Returns the head as JSON. It omits the metadata, which may not be representable as JSON, so only the native head has
+ * the metadata.
+ */
 const portableOf = ({ metadata, ...head }: SavedHead): string =>
   stringifyJson(metadata === undefined ? head : { ...head, hasMetadata: true })
 
@@ -340,7 +349,10 @@ export function decodeState(bytes: Uint8Array): SavedState | undefined {
   return head && readCopy({ head, state: sectionsOf(bytes).state })
 }
 
-/** Decodes only the head of a saved value. Every runtime can do that, unless an earlier release has saved it. */
+/**
+ * Decodes only the head of a saved value. This works in every runtime, unless an earlier release saved the value
+ * without a portable head.
+ */
 export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
   const { nativeHead, portableHead } = sectionsOf(bytes)
   if (portableHead === undefined) return nativeHeadOf(nativeHead)
@@ -367,7 +379,10 @@ export function unreadableState(name: string, value: Uint8Array): UnreadableStat
   }
 }
 
-/** Whether a listed value is a state of which this runtime cannot even tell which events it covers. */
+/**
+ * Whether a listed value is a state whose head this runtime cannot read, so that it is unknown which events the state
+ * covers.
+ */
 export const isUnreadable = (
   listed: ListedState,
 ): listed is ListedState & { readonly value: Uint8Array } =>

@@ -53,24 +53,26 @@ export function sectionsOf(value: Uint8Array): Sections {
   return { nativeHead: bytes.subarray(4, start), portableHead, state }
 }
 
-/** Returns undefined if this runtime cannot read the bytes. */
+/** Deserialises bytes. Returns undefined if this runtime cannot read them. */
 export function deserialised(bytes: Uint8Array): { readonly value: unknown } | undefined {
   try {
-    // Bun reads no bytes as null.
+    // Bun would deserialise empty input as null.
     return bytes.length === 0 ? undefined : { value: deserialize(bytes) }
   } catch {
     return undefined
   }
 }
 
-/** Whether the runtime that serialised `own` can read `other`. Each reads the earlier versions of its format. */
+/**
+ * Whether the runtime that serialised `own` can read `other`. A runtime can read earlier versions of its own format.
+ */
 export function canRead(own: Uint8Array, other: Uint8Array): boolean {
   const isV8 = own[0] === V8_TAG
   const versionOf = (bytes: Uint8Array): number => bytes[isV8 ? 1 : 0] ?? Infinity
   return isV8 === (other[0] === V8_TAG) && versionOf(other) <= versionOf(own)
 }
 
-/** Names the runtime that serialised bytes which this one cannot read, as far as their format tells. */
+/** Names the runtime that produced bytes which this runtime cannot read, as precisely as their format allows. */
 export function runtimeOfFormat(bytes: Uint8Array): string {
   const name = bytes[0] === V8_TAG ? 'Node.js or Deno' : 'Bun'
   return (bytes[0] === V8_TAG) === (serialize(null)[0] === V8_TAG) ? `a newer ${name}` : name

@@ -31,7 +31,7 @@ export interface ListedEntry {
 /** The state log itself, or the result of `fenced()`, whose writes are conditional on a fencing token. */
 export type ValueSetter = Pick<StateLog, 'set'>
 
-/** Sets values, all or none. */
+/** Sets values atomically. */
 export type SetValues = (
   values: readonly NewValue[],
   fencingTokens: readonly FencingToken[],
@@ -39,7 +39,7 @@ export type SetValues = (
 
 /**
  * Called just before a write, with the stored value. If it returns true, that value stays and the write is skipped.
- * `read` returns another value of the same kind, as the earlier writes leave it.
+ * `read` returns another value of the same kind, including the effect of earlier writes in the queue.
  */
 export type KeepExisting = (
   present: Uint8Array | undefined,
@@ -50,7 +50,7 @@ export type KeepExisting = (
 interface Write {
   readonly values: readonly NewValue[]
   readonly fencingTokens: readonly FencingToken[]
-  /** Judges the first value. */
+  /** Decides from the stored counterpart of the first value whether the whole write is skipped. */
   readonly unless?: KeepExisting | undefined
   resolve(value?: PromiseLike<never>): void
 }
@@ -58,7 +58,10 @@ interface Write {
 /** The maximum size of the writes that are combined into one commit. A larger write is committed alone. */
 const COMMIT_BYTES = 8 << 20
 
-/** The `node` value that fences every conditional write: the deletion epoch at which the last purge began. */
+/**
+ * The name of the `node` value that fences every conditional write. It holds the deletion epoch at which the last purge
+ * began.
+ */
 const PURGE = 'purge'
 
 const NAMES_AT_ONCE = 1024
@@ -66,10 +69,10 @@ const NAMES_AT_ONCE = 1024
 /** What the engine's `snapshotNow` returns if there is no such state. */
 const ABSENT = -2
 
-const isWhole = (entry: ListedEntry): entry is StateEntry => entry.value !== undefined
+const isIntact = (entry: ListedEntry): entry is StateEntry => entry.value !== undefined
 
-/** A value that was lost counts as absent, so that it can be replaced. */
-function unlessLost(error: unknown): undefined {
+/** Ignores ERR_STATE_LOST, so that a lost value counts as absent and can be replaced. */
+function ignoreLoss(error: unknown): undefined {
   if (!isStateLost(fromNative(error))) throw error
 }
 
@@ -81,7 +84,10 @@ export class StateLog {
   readonly #setValues: SetValues
   #waiting: Write[] = []
   #writing: Promise<void> | undefined
-  /** The values that `replace()` is working on. Any other write to one removes its entry, so that it is compared again. */
+  /**
+   * The values that `replace()` is working on. Any other write to such a value removes its entry, which makes
+   * `replace()` compare the value again.
+   */
   readonly #replacing = new Set<Pick<NewValue, 'kind' | 'name'>>()
 
   constructor(session: Session, setValues: SetValues, hasRivals = false) {
@@ -92,8 +98,8 @@ export class StateLog {
   }
 
   /**
-   * Returns a value, or undefined if there is none. Rejects with ERR_STATE_LOST if a value of the kind `meta`, `consumer`,
-   * `retention` or `model` may have been lost with the state log, until the next `set` of its name.
+   * Returns a value, or undefined if there is none. Rejects with ERR_STATE_LOST if a value of the kind `meta`,
+   * `consumer`, `retention` or `model` may have been lost with the state log, until the next `set` of its name.
    */
   async get(kind: StateKind, name: string): Promise<Uint8Array | undefined> {
     this.#session.refuseIfClosed()
@@ -120,14 +126,14 @@ export class StateLog {
     }
   }
 
-  /** Returns the position that a value depends on, or -1. Only the writer can ask this. */
+  /** Returns the position that a value depends on, or -1. Only the writer can call this. */
   restsOn(kind: StateKind, name: string): Promise<number> {
     return this.#session.addon.stateRestsOn(kind, name).catch((error: unknown) => {
       throw fromNative(error)
     })
   }
 
-  /** Returns a saved state like `get`, or null if that would have to wait. */
+  /** Reads a saved state like `get`, but synchronously. Returns null if the read would have to wait. */
   snapshotNow(name: string): Uint8Array | undefined | null {
     const { native } = this.#session
     if (native.snapshotNow === undefined) return null
@@ -165,7 +171,7 @@ export class StateLog {
   }
 
   /**
-   * Sets values like `set`, all or none. On a node, it rejects if the value of a fencing token has changed.
+   * Sets values like `set`, but atomically. On a node, it rejects if the value of a fencing token has changed.
    * `isOutdatedDecision()` recognises that error.
    */
   commit(values: readonly NewValue[], fencingTokens: readonly FencingToken[]): Promise<void> {
@@ -192,7 +198,7 @@ export class StateLog {
     next: (present: Uint8Array | undefined) => Uint8Array | undefined,
   ): Promise<Uint8Array | undefined> {
     for (;;) {
-      const present = await this.get(kind, name).catch(unlessLost)
+      const present = await this.get(kind, name).catch(ignoreLoss)
       const value = next(present)
       if (
         value === present ||
@@ -202,7 +208,10 @@ export class StateLog {
     }
   }
 
-  /** Makes every node evaluate `unless` again for the writes that it has decided without knowing of these deletions. */
+  /**
+   * Fences the conditional writes of all nodes. A write whose `unless` was evaluated before its node knew of the
+   * deletions up to this epoch then fails, and is evaluated again.
+   */
   async beginPurge(deletionEpoch: number): Promise<void> {
     if (!this.hasRivals || deletionEpoch === 0) return
     const value = Buffer.from(String(deletionEpoch))
@@ -212,11 +221,11 @@ export class StateLog {
   }
 
   async #purgeToken(): Promise<FencingToken> {
-    const value = await this.#native.stateGet('node', PURGE).catch(unlessLost)
+    const value = await this.#native.stateGet('node', PURGE).catch(ignoreLoss)
     return { kind: 'node', name: PURGE, value: value ?? undefined }
   }
 
-  /** Returns false if another node has changed the value. */
+  /** Sets a value whose stored form is expected to be `present`. Returns false if another node has changed it. */
   async #setInPlaceOf(
     present: Uint8Array | undefined,
     { kind, name, value, restsOn }: NewValue,
@@ -269,9 +278,11 @@ export class StateLog {
     }
   }
 
-  /** Lists the values whose names begin with a prefix, in the order of their names as UTF-8. Lost values are left out. */
+  /**
+   * Lists the values whose names begin with a prefix, in the order of their names as UTF-8. Lost values are left out.
+   */
   async *list(kind: StateKind, prefix: string): AsyncGenerator<readonly StateEntry[], void> {
-    for await (const page of this.find(kind, prefix)) yield page.filter(isWhole)
+    for await (const page of this.find(kind, prefix)) yield page.filter(isIntact)
   }
 
   /** Like `list()`, but rejects with ERR_STATE_LOST at the end if any value is lost. */
@@ -279,7 +290,7 @@ export class StateLog {
     let lost: ListedEntry | undefined
     for await (const page of this.find(kind, prefix)) {
       lost ??= page.find(({ value }) => value === undefined)
-      yield page.filter(isWhole)
+      yield page.filter(isIntact)
     }
     if (lost !== undefined) throw stateLost(lost.name)
   }
@@ -329,7 +340,10 @@ export class StateLog {
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end)
   }
 
-  /** Evaluates each write's `unless`. Settles the writes that are skipped or cannot be judged, and returns the others. */
+  /**
+   * Evaluates each write's `unless`. Resolves the writes that are skipped, rejects those whose check fails, and returns
+   * the others.
+   */
   async #withoutSkipped(writes: readonly Write[]): Promise<Write[]> {
     const due: Write[] = []
     const newest = new Map<string, NewValue>()
@@ -341,7 +355,7 @@ export class StateLog {
       const read = async (name: string): Promise<Uint8Array | undefined> => {
         const before = newest.get(`${kind} ${name}`)
         if (before !== undefined) return before.value
-        return (await this.#native.stateGet(kind, name).catch(unlessLost)) ?? undefined
+        return (await this.#native.stateGet(kind, name).catch(ignoreLoss)) ?? undefined
       }
       const fences = this.hasRivals ? [await this.#purgeToken()] : []
       const value = await read(name)

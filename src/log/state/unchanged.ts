@@ -1,5 +1,5 @@
-// Leaves out the `meta` values of a commit that would change nothing. The engine would count them as replaced, and the
-// next compaction would end a bucket's restore points.
+// Omits from a commit the `meta` values that are already stored. The engine would count the stored values as replaced
+// data, and the next compaction would then remove a bucket's restore points.
 import type { NativeStore } from '../../native/binding.js'
 import type { NewValue } from '../writer.js'
 import type { SetValues } from './state-log.js'
@@ -23,7 +23,10 @@ function hashOf(value: Value): number {
   return hash
 }
 
-/** Like `intoEngine()`, but writes only changes while `isWanted()`. Its calls must not overlap. */
+/**
+ * Like `intoEngine()`, but omits unchanged values while `isWanted()` returns true. Calls of the returned function must
+ * not overlap.
+ */
 export function changesIntoEngine(native: NativeStore, isWanted: () => boolean): SetValues {
   const set = intoEngine(native)
   /** The hashes of recently set values by name, so that a value which keeps changing needs no read. */
@@ -46,13 +49,14 @@ export function changesIntoEngine(native: NativeStore, isWanted: () => boolean):
       return !areEqual(before, one.value)
     })
     try {
-      // Even an empty commit fails if the store cannot be written.
+      // An empty commit is made too, so that the call fails if the store cannot be written.
       await set(changes, fencingTokens)
     } catch (error) {
       hashes.clear()
       throw error
     }
-    // Setting a `meta` value syncs the log, because the value may be derived from its events.
+    // Setting a `meta` value syncs the log, because the value may be derived from its events. That must also happen if
+    // the value was omitted.
     if (!changes.some(isMeta)) await native.sync()
   }
 
@@ -70,7 +74,7 @@ async function readableValues(
       for (const value of await native.stateGetMany('meta', names.slice(found.size)))
         found.set(names[found.size] as string, value ?? undefined)
   } catch {
-    // The rest is written, because a lost value stays lost until it is set or removed.
+    // The values that could not be read count as changed, because a lost value stays lost until it is set or removed.
   }
   return found
 }
