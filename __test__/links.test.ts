@@ -112,6 +112,7 @@ test('an item that is no event is refused, with its index', async () => {
     [[{ ...event, clock: 7 }], 'events[0].clock'],
     [[{ ...event, tags: [undefined] }], 'events[0].tags[0]'],
     [[{ ...event, payload: 1n }], 'events[0].payload'],
+    [[event, null], 'events[1]'],
   ] as const) {
     await expect(verifyLinks(events as never)).rejects.toMatchObject({
       code: 'ERR_INVALID_ARGUMENT',

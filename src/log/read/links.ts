@@ -66,8 +66,8 @@ export async function verifyLinks(...args: [unknown]): Promise<LinkReport> {
   let redacted = 0
   for await (const event of exportedEvents(events)) {
     const argument = `events[${count}]`
-    const before = last.get(event.entity)
-    const reason = whyBroken(exportedEvent(event, argument), before, argument)
+    const before = last.get(exportedEvent(event, argument).entity)
+    const reason = whyBroken(event, before, argument)
     if (before !== undefined && event.version > before.version + 1) gaps++
     if (event.redacted === true) redacted++
     last.set(event.entity, { version: event.version, link: hexOf(event.link) })
