@@ -128,8 +128,8 @@ function refuseUnknownFacts(declared: Declarations, schemas: PayloadSchemas | un
 }
 
 /**
- * Checks the declared fields against the schemas. A list may keep a name that older events have. Returns the facts whose
- * fields could be checked, because their schemas list them.
+ * Checks the declared fields against the schemas. `except` and `searchable` may also keep names that only older events
+ * have. Returns the facts that could be checked, because their schemas list their fields.
  */
 function verifiedFacts(
   declared: Declarations,

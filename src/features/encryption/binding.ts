@@ -101,7 +101,7 @@ export class VaultBinding {
       : undefined
   }
 
-  /** Whether the store is bound to this vault now, at a checkpoint that this copy has. */
+  /** Whether the stored binding names this vault, and this copy of the vault has reached the binding's checkpoint. */
   async isReached(): Promise<boolean> {
     const { info, isLimited } = this.#vault.store
     if (isLimited) return false

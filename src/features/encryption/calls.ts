@@ -50,7 +50,7 @@ export interface PlannedErasure {
   /** The id of the caller's vault. */
   readonly vault: string
   readonly subjects: readonly string[]
-  /** The events that will record it. */
+  /** The events that will record the erasure. */
   readonly events: readonly { readonly entity: string; readonly scope: string }[]
 }
 

@@ -8,7 +8,7 @@ export const ARGUMENT = 'options.encryption.personal'
 
 export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
-  /** Whether the findings cover all events. Earlier releases read only the newest. */
+  /** Whether the findings account for all stored events. Earlier releases read only the newest events. */
   readonly isChecked?: boolean
 }
 
@@ -21,7 +21,10 @@ export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {
   since: 7,
 }
 
-/** A limited token may call this too, because it only confirms what the newest version declares. */
+/**
+ * Records that an append is about to encrypt a field that was removed from `except`. A limited token may call this too,
+ * because the call only confirms what the newest version declares.
+ */
 export const ENCRYPT_DROPPED: CallDeclaration<FactField, void> = {
   name: 'encryptDropped',
   action: 'Encrypting a field that was clear',
@@ -39,7 +42,7 @@ export const STOP_ENCRYPTING: CallDeclaration<string, void> = {
   decides: true,
 }
 
-/** What the events of a fact must satisfy for an erasure to reach them. */
+/** What the events of a fact must satisfy, so that an erasure makes their personal data unreadable. */
 export interface Protection {
   readonly fact: string
   /** The path of the subject under whose key they are encrypted. */
@@ -47,13 +50,13 @@ export interface Protection {
   /** The only fields that may be in the clear. */
   readonly clear: readonly string[]
   /**
-   * Whether saved states and restore points must be free of its removed plaintext too. Earlier releases looked only at the
-   * events, so their ranges do not satisfy this.
+   * Whether saved states and restore points must also be free of plaintext from the fact's removed events. Earlier
+   * releases looked only at the events, so the ranges that they recorded do not satisfy this.
    */
   readonly includesCopies?: boolean
 }
 
-/** The ranges of the log in which all events of a fact have a protection. */
+/** The ranges of the log in which all events of a fact satisfy a `Protection`. */
 export interface EncryptedRanges extends Protection {
   readonly ranges: readonly PositionRange[]
 }

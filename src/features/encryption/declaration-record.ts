@@ -1,5 +1,5 @@
-// The writer's side of the declaration of personal data. Its history is one value in the state log, so backups and nodes
-// have it too.
+// The writer's side of the declaration of personal data. Its history is one value in the state log, so backups and
+// nodes have it too.
 
 import { describe } from '../../base/describe.js'
 import {
@@ -33,7 +33,10 @@ export interface DeclaringContext {
   readonly declaration: DeclarationRecord
 }
 
-/** A damaged store must still open. The next process with a declaration records it again. */
+/**
+ * Returns the stored history as JSON, or '' if there is none. A damaged history counts as none, because the store must
+ * still open. The next process with a declaration records that declaration again.
+ */
 export async function readDeclaration(state: StateLog): Promise<string> {
   const bytes = await state.get('node', DECLARATION).catch((error: unknown) => {
     if (!isStateLost(error) && !hasCode(error, 'ERR_CORRUPT')) throw error
@@ -44,7 +47,7 @@ export async function readDeclaration(state: StateLog): Promise<string> {
 export class DeclarationRecord {
   readonly ranges: EncryptedRangesRecord
   readonly #context: () => WriterContext
-  /** These are separate, because a node reloads while it applies its own change. */
+  /** Changes and reloads have separate mutexes, because a node reloads the history while it applies its own change. */
   readonly #changing = new Mutex()
   readonly #loading = new Mutex()
 
@@ -90,7 +93,7 @@ export class DeclarationRecord {
     )
     if (context.info.isNode) return
     const enforcing = this.#enforceAfterPending().catch(() => {})
-    // The program's own appends may be waiting behind a long call, or for these findings to be recorded.
+    // Wait only if no appends are queued. They may be held up by a long call, or be waiting for this very call.
     if (facts.size > 0 && context.queue.size === 0) await enforcing
   }
 
@@ -118,7 +121,10 @@ export class DeclarationRecord {
     )
   }
 
-  /** Deletions are looked at before and after the events, because one may be made or undone meanwhile. */
+  /**
+   * Whether any event of a fact may be encrypted. The deletions are checked both before and after the events are read,
+   * because a deletion may be made or undone during the read.
+   */
   async #hasEnvelopes(fact: string): Promise<boolean> {
     if (await this.#mayUndelete()) return true
     const window = { backwards: true, decrypt: false }
@@ -127,7 +133,7 @@ export class DeclarationRecord {
     return this.#mayUndelete()
   }
 
-  /** The events of a deletion cannot be read, so any that `undelete()` could bring back count as envelopes. */
+  /** Whether `undelete()` could bring back any events. Deleted events cannot be read, so they count as encrypted. */
   async #mayUndelete(): Promise<boolean> {
     for await (const { kind, compacted } of deletionReading(this.#context()))
       if (kind !== 'retention' && !compacted) return true
@@ -154,14 +160,17 @@ export class DeclarationRecord {
         } catch (error) {
           if (!isOutdatedDecision(error)) throw error
           await this.reload()
-          // Try again only if it was another node's declaration that came first.
+          // Retry only if the commit failed because another node changed the history first.
           if (this.#history.text === text) throw error
         }
       }
     })
   }
 
-  /** Waits for the appends that were checked against the earlier declaration. */
+  /**
+   * Waits for the appends that were checked against the earlier declaration, and then notes the position from which the
+   * new declaration is enforced.
+   */
   async #enforceAfterPending(): Promise<void> {
     const [context, history] = [this.#context(), this.#history]
     await context.queue.settledBefore(context.queue.sequence)
@@ -169,7 +178,10 @@ export class DeclarationRecord {
     if (history === this.#history) this.#noteEnforced()
   }
 
-  /** Only a store's sole writer sees every append. */
+  /**
+   * Notes the position after which this writer refuses plaintext, for each fact that has none yet. A node or a
+   * read-only store does not check every append, so it notes nothing.
+   */
   #noteEnforced(): void {
     const [{ info, addon }, { enforcedAfter }] = [this.#context(), this.ranges]
     for (const fact of this.#history.inForce.keys())

@@ -1,4 +1,4 @@
-// Warns at a start if the store has a newer declaration of personal data than the process.
+// Warns, when a store is opened, if it has a newer declaration of personal data than the process.
 
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'

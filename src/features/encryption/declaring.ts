@@ -16,12 +16,13 @@ import {
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
 import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
-import { checkInBackground, checkLoosening, doubtfulFields } from './loosening.js'
+import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
 import { checkTightening } from './tightening.js'
 
 /**
- * Resolves after the first attempt. A store has to open with a full disk or without its journal, so a failure is only
- * reported and retried. The declaration is also recorded again if a later writer lacks it, as after a restore or an upgrade.
+ * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
+ * disk is full or its journal is unavailable, so such a failure is only reported and retried. The declaration is
+ * recorded again if a later writer lacks it, as after a restore or an upgrade.
  */
 export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   const {
@@ -44,17 +45,17 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     listedIn: session.health.failingTasks,
   })
   let findings: FieldFindings | undefined
-  let hasDoubts = doubtfulFields(declarations.history, own).length > 0
+  let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
-      if (!hasDoubts && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
+      if (!needsRecheck && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
       findings ??= await checkLoosening(store)
       const facts = Object.fromEntries(own)
       await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
       findings = undefined
-      hasDoubts = false
+      needsRecheck = false
     } catch (error) {
       if (session.closed) task.stop()
       else if (!isUnknownCall(error)) throw error
@@ -75,7 +76,10 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   void task.run(record, pauseMs)
 }
 
-/** Tells the store before this process encrypts a field that another version leaves clear, so that its filters are refused. */
+/**
+ * Makes this process tell the writer before it encrypts a field that another version leaves clear. From then on,
+ * filters on that field are refused.
+ */
 function recordContestedFields({ queue, writer, maySaveState }: StoreContext): void {
   queue.declarations.onContested = async (found) => {
     const [[fact, field], { history }] = [found, queue.declarations]

@@ -1,7 +1,7 @@
 // The writer's record of where a personal fact has no plaintext, so that `erase()` need not read those ranges.
 //
-// The position of a declaration cannot tell that, because an earlier release or a lagging node may store plaintext after
-// it. So a range is recorded only if this writer has checked every append in it, or an erasure has read it.
+// The position of a declaration cannot tell that, because an earlier release or a lagging node may store plaintext
+// after it. So a range is recorded only if this writer has checked every append in it, or an erasure has read it.
 
 import { isDeepStrictEqual } from 'node:util'
 import { Mutex } from '../../base/loop/mutex.js'
@@ -55,7 +55,10 @@ export class EncryptedRangesRecord {
     ])
   }
 
-  /** A process may follow any version of the declaration, so each of them has to be strict enough. */
+  /**
+   * Returns the range in which this writer has enforced a protection on all appends, if there is such a range. A
+   * process may follow any version of the declaration, so every version has to satisfy the protection.
+   */
   #enforced(protection: Protection): PositionRange[] {
     const [{ fact }, { queue, addon }] = [protection, this.#context()]
     const { history, own, hasCopiedEnvelopes } = queue.declarations
@@ -100,7 +103,10 @@ export class EncryptedRangesRecord {
     })
   }
 
-  /** Records what this writer has enforced. If that fails, or after a crash, the next erasure reads those events once. */
+  /**
+   * Saves the ranges that this writer has enforced. If that fails, or after a crash, the next erasure has to read the
+   * events in those ranges once.
+   */
   async close(): Promise<void> {
     const { inForce } = this.#context().queue.declarations.history
     await Promise.allSettled(

@@ -64,7 +64,8 @@ export async function erase(
       recording,
       statesLostWith(store, subjects),
     ]).catch(throwAfterErasure)
-    // These snapshots are unreadable, and only delay retention rules. If one stays, a later load replaces it.
+    // These snapshots are unreadable, and only delay retention rules. A failure is ignored, because a later load
+    // replaces any snapshot that stays.
     await removeErasedSnapshots(store, subjects).catch(() => {})
     return {
       keys,
@@ -95,7 +96,7 @@ function checkSubjects(given: unknown): string[] {
   throw invalidArgument('subjects', `must be a string or an array of them, not ${describe(given)}`)
 }
 
-/** Adds the tag at which readers catch up with the vault. An invalid event is left for `checkRecord()` to refuse. */
+/** Adds the tag that makes readers catch up with the vault. An invalid event is left for `checkRecord()` to refuse. */
 function withErasureTag(event: unknown): unknown {
   if (!isRecord(event)) return event
   const { tags = [] } = event as { readonly tags?: unknown }

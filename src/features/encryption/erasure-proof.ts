@@ -1,5 +1,5 @@
-// Decides whether an erasure is complete. It is so only if every check has run and found nothing, so a check that fails, or
-// that a token or a server does not allow, is a reason like any finding.
+// Decides whether an erasure is complete, and collects the reasons why it is not. It is complete only if every check
+// has run and found nothing. So a check that fails, or that a token or a server does not allow, also adds a reason.
 
 import { messageOf } from '../../base/describe.js'
 import { isUnknownCall } from '../../base/error-data.js'
@@ -18,7 +18,7 @@ const NAMED = 10
 export interface Erasure {
   /** The subjects as the caller has listed them. */
   readonly subjects: readonly string[]
-  /** Those of which the vault had never heard. */
+  /** The subjects for which the vault had neither a key nor an earlier erasure. */
   readonly unknown: ReadonlySet<string>
   readonly receipt: Receipt | undefined
 }
@@ -69,7 +69,7 @@ class Reasons {
     if (!this.all.some((one) => one.message === message)) this.all.push({ code, message })
   }
 
-  /** For what a program must not overlook, even if it ignores the result. */
+  /** Adds a reason and also warns of it, so that it is noticed even if the program ignores the result of `erase()`. */
   addAndWarn(
     reason: ErasureReason,
     code: Parameters<typeof warn>[0] = 'TETRALOG_STILL_READABLE',
@@ -85,7 +85,7 @@ class Reasons {
     )
   }
 
-  /** Runs a check, and returns whether it has come to an end. */
+  /** Runs a check, and returns whether it finished. If the check fails, that is added as a reason. */
   async check(what: string, work: () => Promise<unknown>): Promise<boolean> {
     try {
       await work()
@@ -162,14 +162,14 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
     'If they are about that person, redact them and compact the store. If that path was a mistake, call stopEncrypting() and declare the fact again.',
   )
   const { withExpired, unreadable, ofProgram } = search.states
-  // Only the program knows what it has put into these, so they cause no warning.
+  // Only the program knows whether these snapshots have personal data, so they cause no warning.
   const own = [...ofProgram].filter((name) => !withExpired.has(name))
   if (own.length > 0)
     reasons.add(
       'savedStates',
       `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
     )
-  // Expired events can no longer be examined, and may all have been encrypted, so these cause none either.
+  // Expired events can no longer be examined, and may all have been encrypted, so these states cause no warning either.
   if (withExpired.size > 0)
     reasons.add(
       'savedStates',
@@ -212,7 +212,8 @@ function addUnpurged(
         'bucket',
         `The ${name} was compacted without its bucket, which still has the purged data. Open it with the option bucket.`,
       )
-  // The vault's compaction has waited for its own purge, which is never deferred.
+  // Only the store needs these checks. The vault's compaction has waited for the purge in its bucket, which is never
+  // deferred.
   if (ofStore?.bucket === 'pending')
     reasons.add(
       'bucket',

@@ -1,5 +1,6 @@
-// The keys of the saved error messages that may quote anybody. Each erasure ends a generation of them, and destroys its
-// key. A generation is named after the erasure that began it, and gets its key at the first such failure.
+// Manages the keys of saved error messages that may quote the data of any subject. The messages between two erasures
+// form a *generation*, and share a key that the second erasure destroys. A generation is identified by the vault
+// position of the erasure that began it, and its key is created for its first message.
 
 import { keyError } from '../../base/errors.js'
 import { fillRandom } from '../../base/platform.js'
@@ -17,7 +18,7 @@ interface Generation {
 
 export class ErrorKeys {
   readonly #gate: VaultGate
-  /** A read that has not begun, and can therefore be shared. */
+  /** A read of the vault that has not begun yet. Callers can share it without getting an outdated result. */
   #nextRead: Promise<Generation> | undefined
   #creating: Promise<unknown> | undefined
 
@@ -25,13 +26,15 @@ export class ErrorKeys {
     this.#gate = gate
   }
 
-  /** Returns the key of a generation, or undefined if that has ended. */
+  /** Returns the key of a generation, or undefined if an erasure has ended that generation. */
   async fetch(generation: number): Promise<ErrorKey | undefined> {
     const current = await this.#current()
     return current.generation > generation ? undefined : keyOf(current)
   }
 
-  /** Returns the current key, and creates it if necessary. Returns undefined if the vault has an erasure after `upTo`. */
+  /**
+   * Returns the current key, and creates it if necessary. Returns undefined if the vault has an erasure after `upTo`.
+   */
   async provide(upTo: number): Promise<ErrorKey | undefined> {
     let current = await this.#current()
     if (current.generation <= upTo && current.bytes === undefined) {
@@ -58,7 +61,10 @@ export class ErrorKeys {
     return this.#nextRead
   }
 
-  /** Reads both at one position. The key is then older than the next erasure, which is thus certain to destroy it. */
+  /**
+   * Reads the current generation and its key, both as of one vault position. The key is then older than the next
+   * erasure, so that erasure is certain to destroy it.
+   */
   async #read(): Promise<Generation> {
     const vault = await this.#gate.forReading()
     const { session } = this.#gate.store

@@ -42,7 +42,7 @@ export class VaultGate {
 
   constructor(store: StoreContext, vault: Vault) {
     this.#session = store.session
-    // A writer in this thread uploads the vault first by itself.
+    // Only a remote writer needs this. A writer in this thread uploads the vault before the store by itself.
     this.#durability = store.writer.isOverRpc ? store.durability : undefined
     this.#vault = vault
     this.#binding = new VaultBinding(store, vault)

@@ -40,7 +40,10 @@ export class KeyCache implements DataKeys {
   })
   readonly #listeners = new Set<(key: DataKey) => void>()
   #follower: Follower<EventType> | undefined
-  /** Reports the followers' failures. It does not time their restarts, because any call may start the next one. */
+  /**
+   * Reports the failures of followers. The task does not schedule their restarts, because any call may start the next
+   * follower.
+   */
   readonly #task: Task
   /**
    * Where the next follower starts. After a failure it starts from the beginning, because the vault may have been
@@ -56,14 +59,17 @@ export class KeyCache implements DataKeys {
   #isClosed = false
   readonly #errorKeys: ErrorKeys
   #erasedUpTo: number
-  /** The vault's head at the first `fetch()`. This store has never decrypted anybody who was erased by then. */
+  /**
+   * The vault's head at the first `fetch()`. This store has never decrypted data of a subject that was erased by then,
+   * so those erasures are no reason to drop an error message.
+   */
   #firstHead = Infinity
-  /** Nothing needs checking before the first `fetch()`, because that catches up anyway. */
+  /** Starts at infinity, because the first `fetch()` catches up with the vault anyway. */
   #checkedUpTo = Infinity
   #refuseUncheckedLog = (): void => {}
   /** The position of the newest event that `expectErasure()` has reported. */
   #expectedAt = -1
-  /** How many catch-ups were asked for, and how many of those requests came before the last one began. */
+  /** Counts the requests for a catch-up. A request is served once a catch-up that began after it has finished. */
   readonly #catchUps = { requested: 1, served: 0 }
   #catchingUp: Promise<void> | undefined
 
@@ -106,13 +112,13 @@ export class KeyCache implements DataKeys {
     return this.isFollowing ? this.#cached.get(subject) : undefined
   }
 
-  /** Appends decrypt nothing, so they do not wait for a catch-up. */
-  #followed(subject: string): DataKey | undefined {
+  /** Like `cached()`, but ignores pending catch-ups. Appends decrypt nothing, so they need not wait for those. */
+  #cachedWithoutCatchUp(subject: string): DataKey | undefined {
     return this.#hasFollower() ? this.#cached.get(subject) : undefined
   }
 
   provided(subject: string): DataKey | undefined {
-    const key = subject === INDEX_KEY ? undefined : this.#followed(subject)
+    const key = subject === INDEX_KEY ? undefined : this.#cachedWithoutCatchUp(subject)
     if (key === undefined || key.position > this.#reliedOn) return undefined
     try {
       this.#refuseRestoredStore()
@@ -152,7 +158,10 @@ export class KeyCache implements DataKeys {
     return this.#catchingUp
   }
 
-  /** Applies all erasures that the vault has now. They include those of every event that the store has shown so far. */
+  /**
+   * Applies all erasures up to the vault's head. `erase()` changes the vault before the store, so this covers every
+   * erasure that the store's events have recorded so far.
+   */
   async #catchUp(): Promise<void> {
     const { session, store: vault } = this.gate
     const { requested } = this.#catchUps
@@ -195,7 +204,7 @@ export class KeyCache implements DataKeys {
     }
     const { keys, missing, vault } = await this.#read(subjects)
     if (missing.length === 0) return keys
-    // When in doubt, a missing key is the vault's fault, and no reader passes its events.
+    // If this check fails, assume that the vault is at fault for a missing key, so that no reader skips the events.
     const isComplete = await this.gate.isComplete().catch(() => false)
     for (const key of await inVault(this.#readAgain(vault, missing))) key.isForeign = isComplete
     return keys
@@ -236,7 +245,7 @@ export class KeyCache implements DataKeys {
     if (!this.#hasFollower()) this.#follow()
     // The key objects are registered before the vault is read, so that an erasure during the read is not missed.
     const keys = subjects.map((subject) => this.#keyOf(subject))
-    const unknown = keys.filter((key) => this.#followed(key.subject) !== key)
+    const unknown = keys.filter((key) => this.#cachedWithoutCatchUp(key.subject) !== key)
     return { keys, vault, missing: await inVault(this.#readFrom(vault, unknown)) }
   }
 

@@ -1,6 +1,7 @@
-// A new name in `except` is either a new field, which is harmless, or one that was encrypted so far. Only the stored events
-// can tell which. A start reads only the newest ones. If there are more, or a read fails, the name is recorded as *unchecked*,
-// and the events are read in the background.
+// Checks a declaration that adds names to `except`. Such a name is either a new field, which is harmless, or a field
+// that was encrypted so far. Only the stored events can tell which. While the store opens, only the newest events are
+// read. If there are more, or a read fails, the name is recorded as *unchecked*, and all events are read in the
+// background.
 
 import { invalidArgument } from '../../base/errors.js'
 import { isTemporary, Task } from '../../base/loop/task.js'
@@ -30,8 +31,9 @@ import { CODE } from './declaration-warnings.js'
 const EVENTS_AT_START = 1000
 
 /**
- * Checks the fields that this process's declaration is the first to leave clear. Rejects if such a field is searchable so far,
- * because the programs that search it would fail with the first new event.
+ * Checks the fields that this process's declaration is the first to leave clear. Rejects if such a field is searchable
+ * so far and stored events may have it encrypted, because the programs that search it would fail at the first new
+ * event.
  */
 export async function checkLoosening({ session, queue }: StoreContext): Promise<FieldFindings> {
   const { own, history } = queue.declarations
@@ -61,7 +63,7 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
       findings[found].push(...names.map((name) => [fact, name] as const))
     }
   }
-  const tracked = doubtfulFields(history.declaring(own, true).withFindings(findings), own)
+  const tracked = fieldsToRecheck(history.declaring(own, true).withFindings(findings), own)
   for (const [fact, field] of tracked) {
     const found = await checkNewest(session, fact, [field]).catch(() => 'unchecked' as const)
     if (found !== 'clear') findings[found].push([fact, field])
@@ -70,10 +72,11 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
 }
 
 /**
- * Returns the clear fields of a process that other versions encrypt, although no event is known to have them encrypted. A
- * rollback checks them at each start, because 0.3.0 may have run the newer version without recording what it encrypted.
+ * Returns the fields that `own` leaves clear and other versions encrypt, and that no event is known to have encrypted.
+ * A process that was rolled back checks them at each start, because release 0.3.0 may have run the newer version
+ * without recording what it encrypted.
  */
-export function doubtfulFields(history: DeclarationHistory, own: Declarations): FactField[] {
+export function fieldsToRecheck(history: DeclarationHistory, own: Declarations): FactField[] {
   return [...own].flatMap(([fact, declared]) => {
     const mixed = mixedFieldsOf(history, fact, declared, true)
     const newest = history.versionsOf(fact).at(-1) ?? declared
@@ -99,7 +102,7 @@ async function checkNewest(
   return oldest < 0 ? 'clear' : 'unchecked'
 }
 
-/** Rejects if it cannot tell. */
+/** Whether any event in a window has one of these fields encrypted. Rejects if this process lacks an event's key. */
 async function isEncrypted(
   session: Session,
   fact: string,
@@ -118,7 +121,10 @@ function warnOfLoosened([fact, field]: FactField): void {
   )
 }
 
-/** Every process with keys does this, because the one that declared a field may end before it has read all events. */
+/**
+ * Reads all stored events for each unchecked field, and records the result. Every process with keys does this, because
+ * the process that declared a field may exit before it has read all events.
+ */
 export function checkInBackground({ session, queue, writer }: StoreContext): void {
   const { declarations } = queue
   const text =
@@ -129,7 +135,7 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
     warning: { code: CODE, text },
     listedIn: session.health.failingTasks,
   })
-  const isOpen = ([fact, field]: FactField): boolean =>
+  const isUnchecked = ([fact, field]: FactField): boolean =>
     declarations.history.unchecked.some((one) => one[0] === fact && one[1] === field)
   let current: { readonly one: FactField; readonly reading: AbortController } | undefined
   const check = async (one: FactField): Promise<void> => {
@@ -141,21 +147,21 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
       if (found) warnOfLoosened(one)
     } catch (error) {
       if (session.closed) task.stop()
-      else if (isOpen(one)) throw error
+      else if (isUnchecked(one)) throw error
     }
   }
   const checkAll = async (): Promise<number> => {
     const errors: unknown[] = []
     declarations.hasCheckFailed = false
     for (const one of declarations.history.unchecked)
-      if (isOpen(one)) await check(one).catch((error: unknown) => errors.push(error))
+      if (isUnchecked(one)) await check(one).catch((error: unknown) => errors.push(error))
     declarations.hasCheckFailed = errors.length > 0
     if (errors.length > 0) throw errors[0]
     return Number.POSITIVE_INFINITY
   }
   declarations.watch(() => {
     // Another process may have finished first.
-    if (current !== undefined && !isOpen(current.one)) current.reading.abort()
+    if (current !== undefined && !isUnchecked(current.one)) current.reading.abort()
     if (declarations.history.unchecked.length > 0) task.wake()
   })
   void task.run(checkAll)

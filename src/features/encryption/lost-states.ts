@@ -22,7 +22,7 @@ interface ErasedSnapshot {
   readonly name: string
   readonly entity: string
   readonly head: SavedHead
-  /** Its subjects that are not part of this erasure. */
+  /** The snapshot's subjects that are not part of this erasure. */
   readonly others: readonly string[]
 }
 
@@ -50,9 +50,10 @@ export async function statesLostWith(
 }
 
 /**
- * Removes unreadable snapshots that would delay retention rules for no benefit: those of the subjects' own entities,
- * and those with only erased events. The others stay until a load replaces them, because they make rules spare the
- * events that the load needs. Call this after the keys are destroyed, and outside `order.run()`.
+ * Removes unreadable snapshots that would delay retention rules for no benefit: the snapshots of the subjects' own
+ * entities, and snapshots of only erased events. Other snapshots stay until a load replaces them, because they keep
+ * rules from expiring the events that the load needs. Call this after the keys are destroyed, and outside
+ * `order.run()`.
  */
 export async function removeErasedSnapshots(
   context: StoreContext,
@@ -65,7 +66,7 @@ export async function removeErasedSnapshots(
   for await (const { entity, head } of snapshotsWith(context, erased)) {
     const { version, name } = head
     const { plain, missing } = await fallbackOf(context, entity, head)
-    // No rule spares events for this snapshot, so it does no harm.
+    // This snapshot keeps no rule from expiring events, so it does no harm.
     if (missing >= 0 || (plain !== undefined && plain.version >= version)) continue
     if (erased.has(entity) || (plain === undefined && (await hasOnlyErased(context, entity, head))))
       await order.run(() => writer.call(DELETE_SNAPSHOTS, { entity, version, name }))

@@ -13,8 +13,8 @@ export interface Rotation {
   /** The ids of the master keys that must no longer wrap data keys. */
   readonly replaced: readonly string[]
   /**
-   * The replaced keys that were once in use. The others were only staged at the end of a ring, so a later `rewrap()`
-   * may still switch to them.
+   * The replaced keys that have wrapped data keys. The other replaced keys were only added to the end of a ring in
+   * preparation, so a later `rewrap()` may still switch to them.
    */
   readonly retired: readonly string[]
 }

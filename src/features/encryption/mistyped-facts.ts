@@ -1,4 +1,5 @@
-// A mistyped fact in a declaration leaves the real one in plaintext. Without schemas, only the appended events reveal that.
+// Warns if a declaration seems to misspell a fact, which would leave the events of the real fact in plaintext. Without
+// schemas, such a typo can only be found by comparing the declared names with the facts of appended events.
 
 import { warn } from '../../base/warnings.js'
 import { isNearlySame } from '../../log/append/payload-fields.js'
@@ -13,11 +14,11 @@ export function watchForMistypedFacts({ session, queue }: StoreContext): void {
   const { declarations, schemas } = queue
   if (declarations.own.size === 0 || schemas !== undefined) return
   const isInUse = async (declared: string): Promise<boolean> => {
-    // The caller is in the middle of packing an append.
+    // Yield before reading, because the caller is in the middle of packing an append.
     await undefined
     const events = new LogQuery(session, [{ fact: [declared] }], { decrypt: false })
     if (await events.first()) return true
-    // That append may have the first such event.
+    // The append that is being packed may contain the first event of the declared fact, so wait for it and look again.
     await queue.settledBefore(queue.sequence)
     return events.first().then(Boolean, () => false)
   }

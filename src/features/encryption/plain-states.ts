@@ -1,6 +1,7 @@
-// Finds the saved states in which a person's plaintext may outlive its events. A fold's state that includes encrypted events is
-// encrypted itself, and one that includes deleted events goes with the next compaction. That leaves the states with expired
-// plaintext, those that no compaction can judge, and the snapshots that the program has saved itself.
+// Finds the saved states in which a person's plaintext may outlive the events that it came from. A fold's state that
+// includes encrypted events is encrypted itself, and a state that includes deleted events is removed by the next
+// compaction. That leaves three kinds: states that include expired plaintext, states in another runtime's format, which
+// a compaction cannot examine, and snapshots that the program has saved itself.
 
 import { fromNative } from '../../base/errors.js'
 import { randomUUID } from '../../base/platform.js'
@@ -27,7 +28,7 @@ import { newestExpired } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { PositionRange } from './ranges.js'
 
-/** The search ends at this many states, because each takes several calls to judge. */
+/** The search ends once it has found this many states, because examining a state takes several calls. */
 const MAX_FOUND = 11
 /** The snapshots of up to this many entities are looked up one by one. */
 const MAX_LOOKUPS = 1024
@@ -46,8 +47,8 @@ export class PlainStates {
   }
 
   /**
-   * Looks for states with events of a fact that have expired within these ranges. `entities` is undefined if any entity may
-   * have the subjects' events.
+   * Looks for states with events of a fact that have expired within these ranges. `entities` is undefined if any entity
+   * may have the subjects' events.
    */
   async search(
     fact: string,
@@ -77,8 +78,8 @@ export class PlainStates {
   }
 
   /**
-   * Looks for snapshots that the program has saved of the subjects' own entities, which are never encrypted. Nothing indexes
-   * events by their subject, so other entities could only be checked by reading them all.
+   * Looks for snapshots of the subjects' own entities that the program has saved itself. Such snapshots are never
+   * encrypted. No index finds events by their subject, so other entities could only be checked by reading them all.
    */
   async searchOwnSnapshots(subjects: ReadonlySet<string>, facts: string[]): Promise<void> {
     const prefixes =
@@ -136,8 +137,9 @@ export class PlainStates {
   }
 
   /**
-   * Whether a snapshot was saved after its entity's payloads up to a position were removed, which is the way to correct it.
-   * The redaction of one field or event proves nothing, so this asks whether a full one would still affect a state.
+   * Whether the program has corrected a snapshot, by removing its entity's payloads up to `asOf` and then saving it
+   * again. A redaction of only one field or event is not enough. So this makes a dry run of a full redaction, and
+   * returns true only if that would outdate no state.
    */
   async #isCorrected(
     head: SavedHead,
@@ -148,7 +150,7 @@ export class PlainStates {
     if (entity === undefined || (await isOutdated(session, head, entity))) return false
     if (!(await isOutdated(session, { ...head, forgettings: 0 }, entity))) return false
     const { lostStates = [] } = await writer.call(DELETE_DRY_RUN, {
-      // Only a stream has the purged events.
+      // Select the entity's stream, because a query would not find its purged events.
       spec: new Uint8Array(streamSpec(entity, { asOf }, undefined)),
       members: [],
       append: null,

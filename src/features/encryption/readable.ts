@@ -32,7 +32,7 @@ import { common, gapsBetween, longest, overlap, type PositionRange } from './ran
 const LISTED = 10_000
 /** Up to this many subjects are looked up by their entities. */
 const ENTITIES = 1024
-/** Unprotected events that are closer than this share a range. */
+/** Unprotected events that are fewer than this many positions apart are merged into one range. */
 const NEAR = 1024
 
 export class FoundEvents {
@@ -47,11 +47,11 @@ export class FoundEvents {
   }
 }
 
-/** Where the log has events that no read returns as they were stored. */
+/** The ranges of the log with deleted, redacted or expired events, which cannot be examined by reading them. */
 interface RemovedRanges {
-  /** Until a compaction, these are still in the files. */
+  /** Removed events that are still in the files, because no compaction has purged them yet. */
   readonly hidden: PositionRange[]
-  /** Saved states may still include these. */
+  /** Expired events, which saved states may still include. */
   readonly expired: PositionRange[]
   /** Deletions and redactions that a compaction has purged. */
   readonly purged: PositionRange[]
@@ -59,12 +59,15 @@ interface RemovedRanges {
 
 export class ReadableSearch {
   readonly readable = new FoundEvents()
-  /** Plaintext that may be anybody's. */
+  /** Plaintext events that name no subject, and so may be about any person. */
   readonly withoutSubject = new FoundEvents()
-  /** Events that name a subject only at a former path. The present declaration gives them to somebody else. */
+  /**
+   * Events that name an erased subject only at the subject path of an earlier declaration. By the current declaration,
+   * they are about somebody else.
+   */
   readonly ofFormerSubject = new FoundEvents()
   readonly states: PlainStates
-  /** The subjects that readable events have. */
+  /** The subjects of the events in `readable`. */
   readonly found = new Set<string>()
   needsCompaction = false
   /** Whether a compaction has purged events that may have been plaintext. */
@@ -96,7 +99,8 @@ export class ReadableSearch {
       const own = personal.own.get(fact)
       const protection = protectionOf(fact, own ? personal.history.tightened(fact, own) : stored)
       const { present, former } = declaredSubjects(personal, fact)
-      // A recorded range says nothing about the paths of other subjects.
+      // A recorded range holds for one subject path only, so it is of no use if the versions declare different
+      // subjects.
       const hasOneSubject = present.length + former.length === 1
       const gapsIn = async (wanted: Protection) =>
         gapsBetween(hasOneSubject ? await this.#encryptedRanges(wanted) : [], head)
@@ -133,12 +137,15 @@ export class ReadableSearch {
       ]
       const encrypted = longest(gapsBetween(unknown, head), MAX_RANGES)
       if (!overlap(encrypted, unproven)) continue
-      // The record only saves work, so its failure is of no concern to the caller.
+      // The record only saves work for later erasures, so a failure is ignored.
       await writer.call(ADD_ENCRYPTED_RANGES, { ...withCopies, ranges: encrypted }).catch(() => {})
     }
   }
 
-  /** Returns the ranges with anybody's unprotected events among those that match the filter. */
+  /**
+   * Reads the events that match the filter within `ranges`, and collects the findings. Returns the ranges that contain
+   * unprotected events of any subject, erased or not.
+   */
   async #searchFact(
     personal: PersonalData,
     protection: Protection,
@@ -147,7 +154,7 @@ export class ReadableSearch {
   ): Promise<PositionRange[]> {
     const paths = allSubjectPaths(personal, protection.fact)
     const { present, former } = declaredSubjects(personal, protection.fact)
-    // An envelope that is encrypted for another subject may name the declared one only inside.
+    // If an event is encrypted under another subject's key, the declared subject's field may be inside the envelope.
     const decrypt = [...present, ...former].flat().some(([part]) => part === 'payload')
     const unprotected: [number, number][] = []
     for (const [after, asOf] of ranges) {

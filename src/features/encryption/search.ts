@@ -35,7 +35,9 @@ const READ_EVENTS = 2048
 /** The position up to which the events of a fact are known to have their entries for a field. */
 interface Coverage {
   upTo: number
-  /** The epoch of the check. An undelete or a redaction of tags can change events that were already checked. */
+  /**
+   * The deletion epoch at the check. An undelete or a redaction of tags can change events that were already checked.
+   */
   readonly deletionEpoch: number
   readonly refuseOtherLog: () => void
   checking: Promise<void> | undefined
@@ -138,8 +140,9 @@ export class BlindIndexSearch implements BlindIndex {
         const dropped = kept === undefined ? events : events.slice(0, events.indexOf(kept))
         after = dropped.at(-1)?.position ?? after
         if (kept === undefined && !cursor.hasEnded) continue
-        // This result depends on an erasure, which may have been made through another store. Record that, so that older
-        // copies of the vault are refused. With one of those, the erased subject would hold the unique value again.
+        // This result depends on an erasure, which may have been made through another store. Advance the binding, so
+        // that older copies of the vault are refused. With such a copy, the erased subject would hold the unique value
+        // again.
         if (after > given) await this.#keys.relyOnAll()
         return after
       }
@@ -183,7 +186,7 @@ export class BlindIndexSearch implements BlindIndex {
     for (const filter of filters) {
       for (const field of this.#personal.searchedFields(filter))
         for (const fact of filter.fact as string[])
-          checks.push(this.#cover(fact, this.#namesOf(fact, field)[0] as string, head))
+          checks.push(this.#checkCoverage(fact, this.#namesOf(fact, field)[0] as string, head))
     }
     await Promise.all(checks)
   }
@@ -194,7 +197,7 @@ export class BlindIndexSearch implements BlindIndex {
     return declared === undefined ? [field] : namesOf(declared, field)
   }
 
-  async #cover(fact: string, field: string, head: number | undefined): Promise<void> {
+  async #checkCoverage(fact: string, field: string, head: number | undefined): Promise<void> {
     const coverage = this.#coverageOf(`${fact}\0${field}`)
     while (head === undefined || coverage.upTo < head) {
       const isOwn = coverage.checking === undefined
@@ -289,8 +292,8 @@ export class BlindIndexSearch implements BlindIndex {
 }
 
 /**
- * Whether an envelope has values that a search must not miss. Those from a tenant's own vault do not count, but those
- * whose key was lost with an earlier vault do, until their subject is erased.
+ * Whether an envelope has values that a search must not miss. Envelopes that were made with a tenant's own vault do not
+ * count. Envelopes whose key was lost with an earlier vault do count, until their subject is erased.
  */
 function hasOwnValues(event: RecordedEvent, key: DataKey, acceptedUpTo: number): boolean {
   if (key.isErased) return false

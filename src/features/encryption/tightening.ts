@@ -1,5 +1,6 @@
-// Encrypting a field would hide it from the saved filters on that field. A version that only removes one from `except` may
-// have dropped it from its events too, so there it is the first append with that field that is refused.
+// Refuses to encrypt a field that a saved filter tests, because that filter would then miss events. A version that only
+// removes a field from `except` is accepted, because its events may not have the field at all. In that case, the first
+// append that has the field is refused instead.
 
 import { hasCode, invalidArgument, isStateLost } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
@@ -13,21 +14,24 @@ import { ARGUMENT } from './declaration-calls.js'
 type Context = Pick<StoreContext, 'queue' | 'session' | 'state'>
 type SavedFilters = readonly [owner: string, filters: readonly CheckedFilter[]]
 
-/** Rejects if this process's declaration is the first to encrypt a field that a rule, consumer or SQL projection filters on. */
+/**
+ * Rejects if this process's declaration is the first to encrypt a field that a rule, consumer or SQL projection filters
+ * on.
+ */
 export async function checkTightening(store: StoreContext): Promise<void> {
   const { own, history } = store.queue.declarations
   if (history.includes(own)) return
-  await refuseHidden(store, history, new PersonalData(own, history.declaring(own, true)))
+  await refuseBrokenFilters(store, history, new PersonalData(own, history.declaring(own, true)))
 }
 
-/** Rejects if such a filter would miss the first event that has this field encrypted. */
+/** Rejects if a saved filter would miss the first event that has this field encrypted. */
 export function checkFirstEncrypted(store: Context, found: FactField): Promise<void> {
   const { history } = store.queue.declarations
   const after = new PersonalData(new Map(), history.withFindings({ encrypted: [found] }))
-  return refuseHidden(store, history, after)
+  return refuseBrokenFilters(store, history, after)
 }
 
-async function refuseHidden(
+async function refuseBrokenFilters(
   store: Context,
   history: DeclarationHistory,
   after: PersonalData,

@@ -10,7 +10,9 @@ export interface VaultStatus {
   readonly bucket?: Pick<BucketStats, 'lagMs' | 'problem'>
 }
 
-/** `id` names the vault that the store is bound to, which may be another one. */
+/**
+ * `id` is the id of the vault that the store is bound to. If that is not `vault`, the backup is reported as unknown.
+ */
 export async function vaultStatus(vault: StoreContext, id = vault.info.id): Promise<VaultStatus> {
   if (id !== vault.info.id) return { id, backup: 'unknown' }
   const { bucket, cluster } = await readStats(vault)

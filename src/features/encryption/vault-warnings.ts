@@ -20,7 +20,10 @@ export function warnIfInMemory(store: StoreContext, vault: StoreContext): void {
   )
 }
 
-/** Tests often keep their vault in memory. A client cannot see where its server's files are, so it goes by `NODE_ENV`. */
+/**
+ * Whether a store seems to belong to a test, for which a vault in memory is fine. A client cannot see where its
+ * server's files are, so it checks `NODE_ENV` instead.
+ */
 function isTemporary({ path, session }: StoreContext): boolean {
   try {
     if (session.isRemote) return process.env.NODE_ENV !== 'production'

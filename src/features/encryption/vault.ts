@@ -36,7 +36,10 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
-/** Whether most events of a store are those of a vault. Other stores may use these facts too, so it can err towards true. */
+/**
+ * Whether most events of a store have the facts of a vault. Other stores may use these facts too, so false positives
+ * are possible.
+ */
 export async function isVault({ session }: StoreContext): Promise<boolean> {
   const own = await new LogQuery(session, [{ fact: [KEY, ERASED, REWRAPPED] }], {}).count()
   return own > 0 && 2 * own >= (await new LogQuery(session, [{}], {}).count())
@@ -55,7 +58,7 @@ export class Vault {
   readonly #ring: KeyRing
   #known: KnownRotation = { rotation: NO_ROTATION, version: -1 }
 
-  /** Rejects if the ring cannot open the vault's newest key. */
+  /** Rejects if no master key of the ring unwraps the vault's newest data key. */
   static async open(store: StoreContext, ring: KeyRing): Promise<Vault> {
     const vault = new Vault(store, ring)
     await inVault(Promise.all([vault.checkRing(), vault.#readRotation()]))
@@ -71,7 +74,10 @@ export class Vault {
     return !this.store.info.readOnly && this.store.permission?.() !== 'read'
   }
 
-  /** Rejects if the ring does not open the newest key, so that a wrong ring adds no keys that the right one cannot open. */
+  /**
+   * Rejects if the ring does not unwrap the newest data key. Otherwise a process with the wrong ring could add data
+   * keys that the right ring cannot unwrap.
+   */
   async checkRing(): Promise<void> {
     const newest = await new LogQuery(this.store.session, KEYS, { backwards: true }).first()
     if (newest === undefined || this.unwrap(newest) !== undefined) return
@@ -93,7 +99,7 @@ export class Vault {
     return events
   }
 
-  /** Returns the data key of an event, if the ring opens it. */
+  /** Returns the data key in a vault event, if a master key of the ring unwraps it. */
   unwrap(event: RecordedEvent, ring: readonly Uint8Array[] = this.#ring): Uint8Array | undefined {
     if (event.fact !== KEY) return undefined
     const wrapped = event.bytes()
@@ -249,7 +255,7 @@ export class Vault {
     if (head < 0) return
     for await (const events of new LogQuery(session, KEYS, { asOf: head }).batches()) {
       const subjects = [...new Set(events.map(({ entity }) => entity))]
-      await allOf(subjects.map((subject) => this.#renew(subject, head)))
+      await allOf(subjects.map((subject) => this.#rewrapKey(subject, head)))
     }
     await deleteEvents(this.store, { fact: KEY }, { upTo: head })
     await compactStore(this.store, undefined)
@@ -273,7 +279,7 @@ export class Vault {
   }
 
   /** Rewraps a subject's key, unless the subject is erased or already has a key after `position`. */
-  async #renew(subject: string, position: number): Promise<void> {
+  async #rewrapKey(subject: string, position: number): Promise<void> {
     for (;;) {
       const [newest] = await this.newest([subject])
       if (newest === undefined || newest.fact === ERASED) return

@@ -1,6 +1,7 @@
 // The writer's check for plaintext in facts that the store has declared as personal. Each process checks its own events
-// while it packs them, and marks the append with the declaration that it knew. So only appends without the current revision code
-// are unpacked here: those of earlier releases, and those that a new declaration has overtaken.
+// while it packs them, and marks the append with the revision code of the declaration history that it used. So only
+// appends with another code are unpacked here. They come from an earlier release, or were packed before the process
+// learnt of the latest declaration.
 
 import { type ErrorData, fromData, toData } from '../../../base/error-data.js'
 import { eventBounds, type NativeStore } from '../../../native/binding.js'
@@ -14,20 +15,26 @@ import { checkPersonal } from './raw-envelopes.js'
 const HAS_COPIES = 0x80
 
 export interface Refusals {
-  /** A copy in which the refused appends fail. The engine still sees them, because one may repeat a stored append. */
+  /**
+   * A copy of the submission in which the refused appends are made to fail. The engine still has to see them, because a
+   * refused append may be the retry of an append that is already stored.
+   */
   readonly submission: Uint8Array
-  /** By the index of the append. */
+  /** The error of each refused append, by its index in the submission. */
   readonly errors: Map<number, ErrorData>
 }
 
-/** An envelope may be encrypted for another subject than the declared one, which only a reader with keys can tell. */
-type Witness = Pick<NativeStore, 'noteUnverified'>
+/**
+ * Records that the writer has accepted an event whose subject it could not verify. An envelope may be encrypted for a
+ * subject other than the declared one, and only a reader with keys can detect that.
+ */
+type UnverifiedFlag = Pick<NativeStore, 'noteUnverified'>
 
 /** Returns undefined if all appends may be stored. */
 export function refusalsIn(
   given: Uint8Array,
   history: DeclarationHistory,
-  native: Witness,
+  native: UnverifiedFlag,
 ): Refusals | undefined {
   const { inForce, revisionCode } = history
   if (inForce.size === 0) return undefined
@@ -64,12 +71,13 @@ export function refusalsIn(
 export function refusePlaintext(
   append: Uint8Array,
   history: DeclarationHistory,
-  native: Witness,
+  native: UnverifiedFlag,
 ): void {
   const error = refusalsIn(append, history, native)?.errors.get(0)
   if (error !== undefined) throw fromData(error)
 }
 
+/** Sets `HAS_COPIES` in every append of a submission. */
 export function markCopies(submission: Uint8Array): void {
   for (const start of [0, ...endsOf(submission)].slice(0, -1)) {
     const at = start + APPEND.declaration

@@ -49,7 +49,10 @@ export class EncryptedConditions {
     return this.#searches.length > 0
   }
 
-  /** Whether the buffer must not be handed over until `awaitChecks()` has resolved. */
+  /**
+   * Whether the buffer contains conditions on unchecked fields. If so, it must not be handed over until `awaitChecks()`
+   * has resolved.
+   */
   get hasUnchecked(): boolean {
     return this.#unchecked.length > 0
   }
@@ -71,7 +74,7 @@ export class EncryptedConditions {
     while ((this.#unchecked.at(-1)?.afterAt ?? -1) >= at) this.#unchecked.pop()
   }
 
-  /** Takes the filters of a condition as they are packed. */
+  /** Registers the filters of a condition, in the form in which they are packed. */
   add(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
     if (this.#declarations.personal?.hasSearch(filters))
       this.#searches.push({ filters, afterAt, owner: this.#owner })
@@ -86,7 +89,10 @@ export class EncryptedConditions {
       this.#unchecked.push({ filters, afterAt, argument, owner: this.#owner })
   }
 
-  /** Waits until the stored events were checked for new clear fields, and fails the appends whose conditions would miss some. */
+  /**
+   * Waits until the stored events have been checked for the unchecked fields in conditions. An append whose condition
+   * would miss events is made to fail.
+   */
   async awaitChecks(): Promise<void> {
     for (const { filters, afterAt, argument, owner } of this.#unchecked) {
       await this.#declarations
@@ -142,7 +148,9 @@ export class EncryptedConditions {
       await Promise.all(searches.map(skip))
   }
 
-  /** Checks all searches with one query, which usually finds nothing. If that query fails, each search runs separately. */
+  /**
+   * Checks all searches with one query, which usually finds nothing. If that query fails, each search runs separately.
+   */
   #mayMatch(searches: readonly Search[]): Promise<boolean> {
     const { index } = this.#declarations.personal as PersonalData
     const { view } = this.#packer

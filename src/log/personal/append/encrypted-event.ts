@@ -111,8 +111,8 @@ export function refuseMistypedNames(
 }
 
 /**
- * Throws if a payload has the former name of a clear field. In the clear, it might expose a new field that reuses the name.
- * Encrypted, it would be missed by filters and lost at an erasure.
+ * Throws if a payload has the former name of a clear field, because neither way to store it is safe. In the clear, it
+ * might expose a new field that reuses the name. Encrypted, it would be missed by filters and lost at an erasure.
  */
 export function refuseFormerClearNames(
   declared: DeclaredFact,

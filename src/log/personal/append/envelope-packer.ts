@@ -77,7 +77,7 @@ interface PendingEnvelope extends EventNames {
   readonly owner: OwningAppend
   /** The offset of its append, or undefined if the append has paused and its header was already handed over. */
   readonly appendAt: number | undefined
-  /** The fields that it encrypts although the newest declaration leaves them clear. Undefined if there are none. */
+  /** The fields that the envelope encrypts although another version leaves them clear. Undefined if there are none. */
   readonly contested: readonly string[] | undefined
 }
 
@@ -113,8 +113,8 @@ export class EnvelopePacker {
   }
 
   /**
-   * Whether the buffer contains plaintext, searches or conditions on unchecked fields. If so, it must not be handed over until `encryptAll()` has
-   * resolved.
+   * Whether the buffer contains plaintext, searches or conditions on unchecked fields. If so, it must not be handed
+   * over until `encryptAll()` has resolved.
    */
   get hasPending(): boolean {
     return this.#pending.length > 0 || this.conditions.hasSearches || this.conditions.hasUnchecked
@@ -131,8 +131,9 @@ export class EnvelopePacker {
   }
 
   /**
-   * The program that declares a fact may import envelopes from before a field became searchable. A tenant may not, because
-   * they stop the searches over all tenants.
+   * Whether envelopes without blind index entries may be appended. The program that declares a fact may import
+   * envelopes from before a field became searchable. A tenant may not, because one such envelope would make the
+   * searches over all tenants fail.
    */
   acceptsUnindexed(fact: string): boolean {
     return !this.#encryption.isLimited && this.#declarations.own.has(fact)
@@ -157,7 +158,9 @@ export class EnvelopePacker {
     if (this.isSynchronous && this.conditions.hasSearches) throw mayWait(argument)
   }
 
-  /** Decides how an event is encrypted, and writes the content type of its envelope. Returns the kind of its payload. */
+  /**
+   * Decides how an event is encrypted, and writes the content type of its envelope. Returns the kind of its payload.
+   */
   writeType(plain: PlainEvent, declared: DeclaredFact | undefined, writer: PayloadWriter): number {
     if (this.isSynchronous) throw mayWait(`${writer.argument}.${declared ? 'fact' : 'encrypt'}`)
     const { encrypt, payload } = plain
@@ -176,8 +179,8 @@ export class EnvelopePacker {
       throw invalidArgument(`${writer.argument}.payload`, problem)
     }
     this.#fields = json === undefined ? undefined : fieldsOf(json, writer)
-    if (declared === undefined) this.#follow(option as EncryptOption, plain, writer)
-    else this.#followDeclaration(declared, option, plain, writer)
+    if (declared === undefined) this.#applyOption(option as EncryptOption, plain, writer)
+    else this.#applyDeclaration(declared, option, plain, writer)
     this.#packer.raw(this.#except === undefined ? TYPE_BYTES : JSON_TYPE_BYTES)
     return kind
   }
@@ -188,7 +191,7 @@ export class EnvelopePacker {
     this.#subject = subject as string
   }
 
-  #follow({ except }: EncryptOption, plain: PlainEvent, event: NamedEvent): void {
+  #applyOption({ except }: EncryptOption, plain: PlainEvent, event: NamedEvent): void {
     this.#except = except
     this.#indexTags = undefined
     this.#contested = undefined
@@ -201,7 +204,7 @@ export class EnvelopePacker {
     this.conditions.refuseUnmatchable(plain, encrypted)
   }
 
-  #followDeclaration(
+  #applyDeclaration(
     declared: DeclaredFact,
     option: EncryptOption | undefined,
     plain: PlainEvent,

@@ -1,5 +1,5 @@
 // Checks the payloads that a store does not encrypt itself: envelopes that are appended as they are, for example by an
-// import, and personal data from a caller without keys. Erasing a subject would not affect plaintext.
+// import, and personal data from a caller without keys. Plaintext is refused, because it would survive an erasure.
 
 import { isRecord } from '../../../base/describe.js'
 import { invalidArgument } from '../../../base/errors.js'
@@ -36,7 +36,9 @@ export interface RawEvent {
   readonly tags?: unknown
 }
 
-/** `declared` has the accepted versions of the fact's declaration, and `event` is the event's name in error messages. */
+/**
+ * `declared` has the accepted versions of the fact's declaration, and `event` is the event's name in error messages.
+ */
 export function checkEnvelope(
   { contentType, payload }: RawEvent,
   declared: readonly DeclaredFact[] | undefined,

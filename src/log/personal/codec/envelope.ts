@@ -62,14 +62,16 @@ export function subjectOf(bytes: Buffer, from: number, to: number): string | und
   const end = headerEnd(bytes, from)
   if (bytes[from] !== VERSION || end + NONCE_BYTES + TAG_BYTES >= to) return undefined
   const subject = bytes.toString('utf8', from + 2, end)
-  return isName(subject) && !subject.includes('\ufffd') ? subject : exactly(subject, end - from - 2)
+  return isName(subject) && !subject.includes('\ufffd')
+    ? subject
+    : ifValidUtf8(subject, end - from - 2)
 }
 
 /**
  * Detects invalid UTF-8 by its length, because U+FFFD is longer than most sequences that it replaces. The remaining
- * cases fail when the envelope is opened.
+ * cases fail when the envelope is decrypted.
  */
-const exactly = (subject: string, length: number): string | undefined =>
+const ifValidUtf8 = (subject: string, length: number): string | undefined =>
   isName(subject) && Buffer.byteLength(subject) === length ? subject : undefined
 
 const LAST_MEMBER = `"${ENVELOPE_MEMBER}":"`
@@ -99,7 +101,9 @@ function parsedObject(json: string): Record<string, unknown> | undefined {
   }
 }
 
-/** Splits a payload of `JSON_ENVELOPE_TYPE` into clear members and envelope. A redaction may have removed the envelope. */
+/**
+ * Splits a payload of `JSON_ENVELOPE_TYPE` into clear members and envelope. A redaction may have removed the envelope.
+ */
 export function splitJson(
   json: string,
 ): { readonly clear: object; readonly envelope: Buffer | undefined } | undefined {
@@ -137,7 +141,7 @@ export function subjectOfJson(json: string): string | undefined {
 /** Scratch space for the key, the associated data and the plaintext of one call of the cipher. */
 let work: Packer | undefined
 
-/** The entity and fact of an event. An envelope is bound to them, so it cannot be moved to another event's names. */
+/** The entity and fact of an event. An envelope is bound to them, so it cannot be moved to another entity or fact. */
 export interface EventNames {
   readonly entity: string
   readonly fact: string
@@ -155,7 +159,10 @@ export class DataKey {
   readonly subject: string
   /** The reason to report if the key is neither usable nor erased. */
   problem = 'the vault has no key for it: use the vault of this store, or a newer backup of it'
-  /** Whether the store's own, current vault lacks the subject, so that its envelopes were made with another vault. */
+  /**
+   * Whether the subject's envelopes must have been made with another vault, because the store's own vault is up to date
+   * and has no key for the subject.
+   */
   isForeign = false
   /** The key's position in the vault. */
   position = -1
@@ -217,7 +224,9 @@ export class DataKey {
       : keyError('unknown', `The subject '${subject}' cannot be used: ${this.problem}.`, subject)
   }
 
-  /** Encrypts an envelope in place. It must already have its header, its plaintext, and room for the nonce and the tag. */
+  /**
+   * Encrypts an envelope in place. It must already have its header, its plaintext, and room for the nonce and the tag.
+   */
   encrypt(bytes: Uint8Array, from: number, to: number, event: EventNames): void {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
@@ -225,7 +234,10 @@ export class DataKey {
     encrypt(bytes, nonceAt, to, given.bytes, given.at)
   }
 
-  /** Opens an envelope of this subject. Returns undefined if it is not authentic. The plaintext is valid until the next call. */
+  /**
+   * Decrypts an envelope of this subject. Returns undefined if it is not authentic. The plaintext is in shared scratch
+   * space, and is valid only until the next call of any key's `encrypt()` or `decrypt()`.
+   */
   decrypt(bytes: Uint8Array, from: number, to: number, event: EventNames): BufferSlice | undefined {
     const nonceAt = headerEnd(bytes, from)
     const given = this.#begin(bytes, from, nonceAt, event)
@@ -248,9 +260,9 @@ export class DataKey {
   }
 }
 
-/** The key of the error messages between two erasures that belong to no single subject. */
+/** The key for saved error messages that belong to no single subject. The messages between two erasures share one. */
 export interface ErrorKey {
-  /** The vault position of the erasure before them, or -1. */
+  /** The vault position of the erasure that precedes these messages, or -1. */
   readonly generation: number
   readonly bytes: Uint8Array
 }
@@ -261,19 +273,25 @@ export interface DataKeys {
   readonly isFollowing: boolean
   /** Why the vault's server or journal cannot be reached. */
   readonly vaultProblem: string | undefined
-  /** Events of the store up to this position need not be checked for erasures. */
+  /**
+   * The store position up to which all recorded erasures have been applied to the keys. Reads look for the erasure tag
+   * only in later events.
+   */
   readonly checkedUpTo: number
   /** Advances `checkedUpTo` in the background, if the vault is available. */
   checkAhead(): void
   /** Reports that the event at a position records an erasure. No read gets a key until the vault has been asked. */
   expectErasure(position: number): void
-  /** The vault position up to which erasures have reached the keys. Take it before an attempt, for `errorKeyFor()`. */
+  /**
+   * The vault position up to which erasures have been applied to the keys. Read it before an attempt, and pass it to
+   * `errorKeyFor()` if the attempt fails.
+   */
   readonly erasedUpTo: number
   /** Returns the key for an attempt's error message, or undefined if a subject was erased during the attempt. */
   errorKeyFor(erasedUpTo: number): Promise<ErrorKey | undefined>
   /** Returns the key of saved error messages, or undefined if an erasure has ended its generation. */
   errorKeyOf(generation: number): Promise<ErrorKey | undefined>
-  /** Whether a key is one of these, and not another store's. */
+  /** Whether a key belongs to this store, rather than to another store in the process. */
   has(key: DataKey): boolean
   /** Returns a key that is usable or erased, if that is known without the vault. */
   cached(subject: string): DataKey | undefined

@@ -1,4 +1,4 @@
-// What a store remembers of its declarations of personal data: for each fact, every version that a process has declared.
+// The history of a store's declarations of personal data: for each fact, every version that a process has declared.
 // Processes with different versions run side by side during a deployment, so a new version does not retire the others.
 
 import { isDeepStrictEqual } from 'node:util'
@@ -16,7 +16,7 @@ interface FactHistory {
   readonly versions: readonly DeclaredFact[]
   /** The index of the version that was declared last. It is negative after `stopEncrypting()`. */
   readonly current: number
-  /** The number of versions that were in use only before the last `stopEncrypting()`. */
+  /** How many of the oldest versions are retired, because they were in use only before the last `stopEncrypting()`. */
   readonly retired?: number
   /** Fields that stored events have encrypted, although a later version leaves them clear. */
   readonly encrypted?: readonly string[]
@@ -34,13 +34,15 @@ export interface FieldFindings {
   readonly clear?: readonly FactField[]
   /** There were too many events to read while the store opened, or a read failed. */
   readonly unchecked?: readonly FactField[]
-  /** The other findings cover all events with these fields, although some version encrypts them. */
+  /**
+   * Fields to track. Some version encrypts them, but the other findings account for all stored events that have them.
+   */
   readonly tracked?: readonly FactField[]
 }
 
 const ENDED = -1
 const ENDED_WITHOUT_ENVELOPES = -2
-/** Older versions of a fact are forgotten. */
+/** The most versions that are kept for one fact. Beyond this number, the oldest are dropped. */
 const MAX_VERSIONS = 64
 
 const comparable = (declared: DeclaredFact) => ({
@@ -52,11 +54,14 @@ const comparable = (declared: DeclaredFact) => ({
 export class DeclarationHistory {
   /** The stored JSON, or '' if nothing was ever declared. */
   readonly text: string
-  /** What applies to a process that does not declare a fact itself. */
+  /** The declarations that apply to a process which does not declare a fact itself. */
   readonly inForce: Declarations
   readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
-  /** This is beside the facts, so that 0.3.0 drops it with any change. That release encrypts without recording it. */
+  /**
+   * The tracked fields. Release 0.3.0 encrypts fields without recording that, so any change that it makes must end the
+   * tracking. They are therefore stored outside `facts`, in a member that 0.3.0 drops when it saves the history.
+   */
   readonly #tracked: readonly FactField[]
 
   constructor(text = '') {
@@ -115,21 +120,30 @@ export class DeclarationHistory {
     return this.#facts.get(fact)?.encrypted ?? []
   }
 
-  /** The clear fields of all facts in force of which it is not known yet whether stored events have them encrypted. */
+  /**
+   * The clear fields, of all facts in force, that older events may have encrypted, because those have not been read
+   * yet.
+   */
   get unchecked(): FactField[] {
     return [...this.inForce.keys()].flatMap((fact) =>
       (this.#facts.get(fact)?.unchecked ?? []).map((field) => [fact, field] as const),
     )
   }
 
-  /** The fields that one version leaves clear and another encrypts, but that no event is known to have encrypted. */
+  /**
+   * Returns the *tracked* fields of a fact. One version leaves such a field clear and another would encrypt it, but no
+   * event is known to have it encrypted. Filters may use the field until a process records that it encrypts it.
+   */
   trackedFieldsOf(fact: string): string[] {
     return this.#tracked.flatMap(([one, field]) =>
       one === fact && this.mayTrack(fact, field) ? [field] : [],
     )
   }
 
-  /** A renamed field is left out, because a finding covers only one name. So is one that a program is about to search. */
+  /**
+   * Whether a field may be tracked. A renamed field may not, because a finding covers only one of its names. Nor may a
+   * field that a later version has made searchable, because programs will then search it through the blind index.
+   */
   mayTrack(fact: string, field: string): boolean {
     const versions = this.activeVersionsOf(fact)
     return (
@@ -153,9 +167,11 @@ export class DeclarationHistory {
   }
 
   /**
-   * Returns the history after a process has declared these facts, or this one if that changes nothing. `isChecked` says that
-   * the process checks all events of those that were ended, so that `withFindings()` will get all their encrypted fields,
-   * and that it records which clear fields it encrypts.
+   * Returns the history after a process has declared these facts, or the same object if that changes nothing.
+   *
+   * `isChecked` makes two promises. If the process declares a fact again after `stopEncrypting()`, it checks all stored
+   * events of that fact, so `withFindings()` will receive all their encrypted fields. And before it encrypts a field
+   * that another version leaves clear, it records that, so the field can be tracked.
    */
   declaring(declarations: Declarations, isChecked = false): DeclarationHistory {
     const dropped = [...declarations].flatMap(([fact, declared]) => {
@@ -169,7 +185,7 @@ export class DeclarationHistory {
       [...declarations].map(([fact, declared]) => {
         const [known, current] = [this.versionsOf(fact), this.#indexOf(fact, declared)]
         if (current >= 0 && this.inForce.has(fact)) return [fact, { current }]
-        // After `stopEncrypting()`, even a known version counts as the newest. That is the way back from a mistake.
+        // After `stopEncrypting()`, even a known version becomes the newest, so that users can undo a mistaken version.
         const all = [...known.filter((_, nth) => nth !== current), declared]
         const versions = all.slice(-MAX_VERSIONS)
         const next = { versions, current: versions.length - 1 }
@@ -196,12 +212,12 @@ export class DeclarationHistory {
         const fieldsIn = (list: readonly FactField[]) =>
           list.flatMap(([one, field]) => (one === fact ? [field] : []))
         const found = new Set([...(before.encrypted ?? []), ...fieldsIn(encrypted)])
-        const open = [...new Set([...(before.unchecked ?? []), ...fieldsIn(unchecked)])].filter(
-          (field) => !found.has(field) && !fieldsIn(clear).includes(field),
-        )
+        const stillUnchecked = [
+          ...new Set([...(before.unchecked ?? []), ...fieldsIn(unchecked)]),
+        ].filter((field) => !found.has(field) && !fieldsIn(clear).includes(field))
         const changes = {
           ...(found.size > 0 && { encrypted: [...found] }),
-          ...((open.length > 0 || before.unchecked) && { unchecked: open }),
+          ...((stillUnchecked.length > 0 || before.unchecked) && { unchecked: stillUnchecked }),
         }
         return [fact, changes]
       }),
@@ -236,14 +252,20 @@ export class DeclarationHistory {
     )
   }
 
-  /** Adds the subject of newer versions, and what they protect and index, so that the restart of an outdated process undoes none of that. */
+  /**
+   * Combines a version with all newer versions. The result has the newest subject, leaves clear only the fields that
+   * all of them leave clear, and has the searchable fields of each. So the restart of an outdated process does not undo
+   * what a newer version protects or indexes.
+   */
   tightened(fact: string, declared: DeclaredFact): DeclaredFact {
     const index = this.#indexOf(fact, declared)
     const newer = index < 0 ? [] : this.versionsOf(fact).slice(index + 1)
     return [declared, ...newer].map((one) => this.withKnownNames(fact, one)).reduce(tighten)
   }
 
-  /** Adds the former names that other versions have declared, unless this one uses them for fields of its own. */
+  /**
+   * Adds the former names that other versions have declared, except names that `declared` uses for fields of its own.
+   */
   withKnownNames(fact: string, declared: DeclaredFact): DeclaredFact {
     const known = new Map(
       [...this.versionsOf(fact), declared].flatMap(({ formerly = {} }) => Object.entries(formerly)),
@@ -251,7 +273,7 @@ export class DeclarationHistory {
     const listed = listedFields(declared)
     const entries = listed.flatMap((field) => {
       const names = new Set([field, ...formerNames(declared, field)])
-      // A set also iterates over what is added meanwhile, so this follows a series of renames.
+      // The loop also visits the names that it adds to the set, so it follows a series of renames.
       for (const name of names)
         for (const former of known.get(name) ?? []) if (!listed.includes(former)) names.add(former)
       return names.size > 1 ? [[field, [...names].slice(1)] as const] : []

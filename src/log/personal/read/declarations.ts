@@ -30,7 +30,7 @@ export const withFormerNames = (
     ? fields
     : [...new Set(fields.flatMap((field) => [field, ...formerNames(declared, field)]))]
 
-/** Returns all names of the field that has, or had, this one. The current name comes first. */
+/** Returns all names of a field, given its current name or a former name. The current name comes first. */
 export function namesOf(declared: DeclaredFact, name: string): readonly string[] {
   if (declared.formerly === undefined) return [name]
   const renamed = Object.keys(declared.formerly).find((field) =>
@@ -46,7 +46,7 @@ export const clearNames = (declared: DeclaredFact): readonly string[] =>
 export const searchableNames = (declared: DeclaredFact): readonly string[] =>
   withFormerNames(declared, declared.searchable)
 
-/** The top-level fields of the payload that a declaration names, by its option. */
+/** The top-level payload fields that a declaration names, grouped by the option that names them. */
 export const fieldLists = ({ subject, except, searchable }: DeclaredFact) => ({
   subject: subject[0] === 'payload' ? subject.slice(1, 2) : [],
   except,

@@ -1,4 +1,5 @@
-// Reads events to find out which fields they have encrypted. A declaration cannot tell, because it lists only the others.
+// Reads events to find out which fields they have encrypted. A declaration cannot tell, because it does not list the
+// encrypted fields.
 
 import { isRecord } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
@@ -16,7 +17,7 @@ import { isUndecryptable } from './undecryptable.js'
 
 export interface EncryptedEvent {
   readonly position: number
-  /** Set if this process lacks the keys for the event, so that it only may have the field. */
+  /** Set if this process lacks the event's key, and so cannot tell whether the event has the field. */
   readonly error?: unknown
 }
 

@@ -6,7 +6,10 @@ import { hasTag, setKeyOfEvent } from '../../read/event.js'
 import type { DataKey, DataKeys } from '../codec/envelope.js'
 import { WITHHELD } from './payloads.js'
 
-/** From this many events at once, asking the vault costs less than checking the tags of the rest of the read. */
+/**
+ * A batch of this many events indicates a long read. One catch-up with the vault then costs less than checking the tags
+ * of all remaining events.
+ */
 const LONG_READ = 256
 
 /** Tells the key cache if the events record an erasure that it may not know of, and returns whether they do. */
@@ -54,7 +57,10 @@ async function fetchAndAttach(
   }
 }
 
-/** Makes encrypted events appear erased. It never waits for the vault: after an erasure, the next use of a key does. */
+/**
+ * Makes encrypted events appear erased, for a read that does not decrypt. This never waits for the vault. If the events
+ * record an erasure, the next read that needs a key waits instead.
+ */
 export function withholdKeys(
   keys: DataKeys | undefined,
   events: readonly RecordedEvent[],

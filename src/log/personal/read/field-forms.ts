@@ -9,16 +9,23 @@ import {
 } from './declarations.js'
 import { mixedFieldsOf } from './mixed-fields.js'
 
-/** How the events of a fact have a field. It is `unchecked` if it is clear in new events, and the older ones were not read yet. */
+/**
+ * How the events of a fact store a field. A field is `unchecked` if new events have it in the clear, and the older
+ * events have not yet been read to see whether they have it encrypted.
+ */
 export type FieldForm = 'clear' | 'unchecked' | 'searchable' | 'mixed' | 'encrypted'
 
 /**
- * A reader that encrypts nothing itself `trustsNewest`. So it is not stopped by a release that lacks a clear field,
- * whether that is older or has dropped it. If that release encrypts such a field, it records that first.
+ * Returns the form of a field. `trustsNewest` is for readers that encrypt nothing themselves. With it, a field counts
+ * as clear if it is tracked or the newest version leaves it clear, even if another version lacks it in `except`. That
+ * is safe, because a process with such a version records the field in the history before it first encrypts it.
  */
 export type FormOf = (field: string, trustsNewest: boolean) => FieldForm
 
-/** Returns the forms of the fields of each fact that may have envelopes. `facts` are the declarations that the process follows. */
+/**
+ * Returns the forms of the fields of each fact that may have envelopes. `facts` are the declarations that the process
+ * follows.
+ */
 export function fieldForms(
   history: DeclarationHistory,
   facts: Declarations,
@@ -39,7 +46,7 @@ function formsOfDeclared(
   declared: DeclaredFact,
   own: DeclaredFact | undefined,
 ): FormOf {
-  // A process that still uses a former name must find the events of the newer ones too.
+  // A process that still uses a field's former name must also find the events that use a newer name.
   const clear = [...clearNames(declared), ...clearNames(history.tightened(fact, own ?? declared))]
   const mixed = mixedFieldsOf(history, fact, own ?? declared, own !== undefined)
   const searchable = searchableNames(declared)

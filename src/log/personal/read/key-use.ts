@@ -1,10 +1,12 @@
-// Tracks whose personal data an attempt of a handler uses, which tells whom its error may quote.
-// docs/internals/encryption.md explains the design.
+// Tracks which subjects' decrypted data a handler uses during one attempt. The attempt's error message may quote that
+// data, so this decides which key encrypts the message. docs/internals/encryption.md explains the design.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { DataKey, DataKeys } from '../codec/envelope.js'
 
-/** The key of the only subject whose data was used, undefined for none, or 'anybody' for several or unknown ones. */
+/**
+ * Whose data was used: the key of the only subject, undefined for none, or 'anybody' for several or unknown subjects.
+ */
 export type KeyUse = DataKey | 'anybody' | undefined
 
 export const bothUses = (one: KeyUse, other: KeyUse): KeyUse =>
@@ -19,7 +21,10 @@ function useOfAll(keys: Iterable<DataKey> | undefined): KeyUse {
   return use
 }
 
-/** Tells, in constant space, what was used since an earlier value of `count`. */
+/**
+ * Answers which keys were used since `count` had a given value. It needs constant space, because two different keys
+ * already make the answer 'anybody'.
+ */
 class UseHistory {
   count = 0
   #last: KeyUse
@@ -39,10 +44,15 @@ class UseHistory {
 
 /** All uses in this thread, for work that has no async context of its own. */
 export const allUses: UseHistory = new UseHistory()
-/** Uses in the context of an attempt that has ended. A queue or a pool may make those for any running attempt. */
+/**
+ * Uses in the async context of an attempt that has ended. A queue or a pool can run work in such a context on behalf of
+ * any running attempt.
+ */
 const strayUses = new UseHistory()
 
-/** The keys of a state that may gain more after it was handed out, because `apply` can change it in place. */
+/**
+ * A state whose set of keys may grow after a handler has received it, because `apply` can change the state in place.
+ */
 export interface LiveKeys {
   readonly keys: Iterable<DataKey> | undefined
 }
@@ -51,7 +61,10 @@ const current = new AsyncLocalStorage<HandlerAttempt>()
 let running = 0
 let isDisabling = false
 
-/** Before Node.js 24, an enabled storage slows down every promise. The delay lets a series of attempts share one switch. */
+/**
+ * Before Node.js 24, an enabled `AsyncLocalStorage` slows down every promise. Disabling it is delayed by a microtask,
+ * so that it stays enabled between consecutive attempts.
+ */
 function disableIfIdle(): void {
   if (running > 0 || isDisabling) return
   isDisabling = true
@@ -61,17 +74,17 @@ function disableIfIdle(): void {
   })
 }
 
-/** One attempt in a store with encryption. Its creator must call `end()`. */
+/** One attempt of a handler in a store with encryption. The code that creates it must call `end()`. */
 export class HandlerAttempt {
   readonly keys: DataKeys
-  /** That of the keys before the attempt. */
+  /** The value of `keys.erasedUpTo` when the attempt began. It reveals erasures that happen during the attempt. */
   readonly erasedUpTo: number
   readonly #straysBefore = strayUses.count
   #use: KeyUse
   #states: Set<LiveKeys> | undefined
   #hasEnded = false
 
-  /** `given` is what the attempt has without reading anything. */
+  /** `given` says whose data the handler already has when the attempt begins. */
   constructor(keys: DataKeys, given: KeyUse) {
     this.keys = keys
     this.erasedUpTo = keys.erasedUpTo
@@ -83,7 +96,7 @@ export class HandlerAttempt {
     let use = this.#use
     if (this.#hasEnded) return use
     for (const { keys } of this.#states ?? []) use = bothUses(use, useOfAll(keys))
-    // Stray data may not be this attempt's, so it cannot make its subject the only one.
+    // A stray use may belong to another attempt, so it must not make its subject this attempt's only subject.
     const stray = strayUses.since(this.#straysBefore)
     return stray === undefined || stray === use ? use : 'anybody'
   }

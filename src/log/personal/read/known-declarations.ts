@@ -1,5 +1,5 @@
-// The declarations of personal data that an open store follows: its own, and for all other facts the stored ones. Those
-// can change at any time.
+// Holds the declarations of personal data that an open store follows: the process's own declarations, and the stored
+// declarations of all other facts. The stored declarations can change at any time.
 
 import { closed, invalidArgument } from '../../../base/errors.js'
 import { wait } from '../../../base/platform.js'
@@ -15,17 +15,29 @@ export class KnownDeclarations {
   own: Declarations = new Map()
   /** Undefined if no fact was ever declared. */
   personal: PersonalData | undefined
-  /** Tells the writer that an append was checked against this history. It is 0 while that lacks the own declaration. */
+  /**
+   * Each append carries this code, to tell the writer which history it was checked against. The code is 0 until the
+   * history includes this process's own declarations.
+   */
   revisionCode = 0
   /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
   /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
   onPlaintext: ((fact: string) => void) | undefined
-  /** Set if the store has an upcast, which may rename fields without declaring it. Called with each filter that is used. */
+  /**
+   * Called with the filters that are used. It is set if the store has an upcast, which may rename fields without
+   * declaring that in `formerly`.
+   */
   onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
-  /** For each fact that has any, the fields that this process encrypts, while other versions leave them clear. */
+  /**
+   * The *contested* fields, by fact. This process would encrypt them, but another version of the declaration leaves
+   * them clear, and the history does not list them as encrypted yet. A fact without such fields has no entry.
+   */
   contested = new Map<string, readonly string[]>()
-  /** Records that an event has a contested field. The event waits for that, and is refused if it fails. */
+  /**
+   * Records in the store that an event is about to encrypt a contested field. The append waits for the returned
+   * promise, and is refused if the promise rejects.
+   */
   onContested: ((found: FactField) => Promise<void>) | undefined
   /** Whether this process's last attempt to check the stored events for a field has failed. */
   hasCheckFailed = false
@@ -40,7 +52,7 @@ export class KnownDeclarations {
     this.#update()
   }
 
-  /** Takes the history as the writer has it. */
+  /** Replaces the history by the writer's copy. The listeners are called even if it is unchanged. */
   setHistory(text: string): void {
     if (text !== this.history.text) {
       this.history = new DeclarationHistory(text)
@@ -55,7 +67,10 @@ export class KnownDeclarations {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Waits until the stored events were checked for the fields of filters. Rejects if the filters cannot be used then. */
+  /**
+   * Waits until the stored events have been checked for all unchecked fields in the filters. Rejects if the check
+   * fails, or shows that the filters would miss events.
+   */
   async whenChecked(
     filters: readonly CheckedFilter[],
     argument: string,
@@ -70,8 +85,9 @@ export class KnownDeclarations {
   }
 
   /**
-   * Keeps the filters of a running reader right, now and under later declarations. `onRenamed` gets them with the other names
-   * of renamed fields, and `onOutdated` an error if they can no longer see a field. Returns a function that ends this.
+   * Checks the filters of a running reader, at once and after each change of the declarations. `onRenamed` receives the
+   * filters extended by the other names of renamed fields. `onOutdated` receives an error if the filters would miss
+   * events. Returns a function that stops the checks, or undefined if the filters need none.
    */
   watchFilters(
     given: readonly CheckedFilter[],

@@ -1,5 +1,5 @@
-// A field is *mixed* if one version of a declaration leaves it clear, and another encrypts it. The engine sees only the clear
-// values, so a filter on such a field is right only for events that do not have it encrypted.
+// Finds the *mixed* fields of a fact: fields that one version of its declaration leaves clear, and another version
+// encrypts. The engine sees only clear values, so a filter on a mixed field misses the events that have it encrypted.
 
 import { invalidArgument } from '../../../base/errors.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
@@ -9,13 +9,16 @@ import { clearNames, type DeclaredFact, namesOf } from './declarations.js'
 /** The use of a mixed field in a filter. */
 export interface MixedField {
   readonly field: string
-  /** Its name in error messages. */
+  /** The path of the filter's member, for error messages. */
   readonly path: string
   /** Selects the events of one fact that the filter would miss, if they have the field encrypted. */
   readonly events: CheckedFilter & { readonly fact: readonly [string] }
 }
 
-/** Returns the mixed fields of a fact, for a process that follows `declared`. */
+/**
+ * Returns the mixed fields of a fact, for a process that follows `declared`. `isOwn` says that the process declares the
+ * fact itself, so the store may not have recorded that version yet.
+ */
 export function mixedFieldsOf(
   history: DeclarationHistory,
   fact: string,
@@ -24,7 +27,8 @@ export function mixedFieldsOf(
 ): Set<string> {
   const versions = history.versionsOf(fact)
   const strictest = history.tightened(fact, declared)
-  // Until the store has recorded a version, nobody has checked whether the names that it adds to `except` are new fields.
+  // Until the store has recorded a version, nobody has checked whether the names that it adds to `except` are new
+  // fields.
   const isRecorded =
     !isOwn || (history.inForce.has(fact) && history.includes(new Map([[fact, declared]])))
   const newest = isRecorded || !history.mayHaveEnvelopes(fact) ? undefined : versions.at(-1)
@@ -45,7 +49,10 @@ export function mixedFieldsOf(
   return new Set(everClear.filter((name) => !isAlwaysClear(name)))
 }
 
-/** `position` is that of an event which has the field encrypted, or which the process cannot decrypt. */
+/**
+ * Creates the error for a filter on a mixed field. `position` identifies an event that has the field encrypted, or that
+ * this process cannot decrypt.
+ */
 export function mixedRefused({ path, events }: MixedField, position?: number): Error {
   const [fact] = events.fact
   return invalidArgument(

@@ -74,14 +74,14 @@ export function decryptedPayload(
   if (isRemoved || key?.isErased) return clear
   if (key === undefined || bytes === NO_BYTES) {
     const subject = subjectOf(bytes, from, to)
-    if (subject === undefined) throw refused(event, 'is not an envelope')
+    if (subject === undefined) throw undecodable(event, 'is not an envelope')
     throw encryptionMissing(`The encrypted payload at position ${event.position}`, subject)
   }
   if (key.isForeign && !key.isUsable) throw undecryptable(key.error(), event.position)
   const plaintext = key.decrypt(bytes, from, to, event)
   if (plaintext === undefined) {
     const causes = 'it was changed, moved to another entity or fact, or made with another vault'
-    throw refused(event, `cannot be decrypted: ${causes}`)
+    throw undecodable(event, `cannot be decrypted: ${causes}`)
   }
   noteUse(key)
   const payload = payloadOf(plaintext, event)
@@ -91,7 +91,7 @@ export function decryptedPayload(
   return mayAssign ? Object.assign(clear, payload) : { ...clear, ...(payload as object) }
 }
 
-/** Whether a key opens the envelope of an event. */
+/** Whether a key decrypts the envelope of an event. */
 export function opensAt(batch: EventBatch, row: number, event: EventNames, key: DataKey): boolean {
   const { bytes, from, to } = envelopeAt(batch, row)
   return key.decrypt(bytes, from, to, event) !== undefined
@@ -109,8 +109,8 @@ export function decryptedContent(
   decryptedPayload(batch, row, event)
   const { bytes, from, to, clear } = envelopeAt(batch, row)
   const key = batch.keyOf(row)
-  const opened = key?.isUsable ? key.decrypt(bytes, from, to, event) : undefined
-  const plaintext = opened?.bytes.subarray(opened.from, opened.to) ?? Buffer.of(0)
+  const decrypted = key?.isUsable ? key.decrypt(bytes, from, to, event) : undefined
+  const plaintext = decrypted?.bytes.subarray(decrypted.from, decrypted.to) ?? Buffer.of(0)
   const typeEnd = plaintext.indexOf(0)
   const contentType = plaintext.toString('utf8', 0, typeEnd)
   const secret = plaintext.subarray(typeEnd + 1)
@@ -120,7 +120,7 @@ export function decryptedContent(
   for (const json of [stored.bytes.toString('utf8', stored.from, stored.to), secret.toString()]) {
     eachMember(
       json,
-      () => refused(event, 'is nested too deeply'),
+      () => undecodable(event, 'is nested too deeply'),
       (name, at, _, end) => {
         if (name !== ENVELOPE_MEMBER) members.push(json.slice(at, end))
       },
@@ -138,7 +138,7 @@ function typeOf({ bytes, from, to }: BufferSlice, event: PayloadOrigin): typeof 
   while (same < known.length && from + same < to && bytes[from + same] === known[same]) same++
   if (same === known.length) return lastType
   const end = from + bytes.subarray(from, to).indexOf(0)
-  if (end < from) throw refused(event, 'has no content type in its envelope')
+  if (end < from) throw undecodable(event, 'has no content type in its envelope')
   const kind = kindOf(bytes.toString('utf8', from, end))
   lastType = { bytes: new Uint8Array(bytes.subarray(from, end + 1)), kind }
   return lastType
@@ -149,15 +149,15 @@ function payloadOf(plaintext: BufferSlice, event: PayloadOrigin): unknown {
   const { kind, bytes: type } = typeOf(plaintext, event)
   const start = from + type.length
   if (kind === PAYLOAD_KIND.none) return undefined
-  // Copied, because cloning or posting a view takes its whole buffer along, including the key.
+  // The bytes are copied, because cloning or posting a view would include its whole buffer, which also holds the key.
   if (kind === PAYLOAD_KIND.bytes) return new Uint8Array(bytes.subarray(start, to))
   try {
     return (kind === PAYLOAD_KIND.json ? decodeJson : decodeText)(bytes, start, to, event)
   } catch {
     // The parser's error would quote the plaintext.
-    throw refused(event, 'is not what the content type in its envelope says')
+    throw undecodable(event, 'is not what the content type in its envelope says')
   }
 }
 
-const refused = ({ position, contentType }: PayloadOrigin, problem: string): Error =>
+const undecodable = ({ position, contentType }: PayloadOrigin, problem: string): Error =>
   undecryptable(payloadDecode(position, contentType, problem), position)

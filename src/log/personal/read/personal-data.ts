@@ -1,6 +1,6 @@
-// What the declarations of personal data mean for filters. The engine cannot see an encrypted field, so a filter on one is
-// either turned into a search of the blind index, or refused. That includes a *mixed* field, which one version of a
-// declaration leaves clear and another encrypts.
+// Applies the declarations of personal data to filters. The engine cannot see an encrypted field, so a filter on such a
+// field is either turned into a search of the blind index, or refused. The same goes for a *mixed* field, which one
+// version of a declaration leaves clear and another version encrypts.
 
 import { isRecord } from '../../../base/describe.js'
 import { invalidArgument, keyError } from '../../../base/errors.js'
@@ -36,7 +36,10 @@ export interface BlindIndex {
     events: readonly E[],
     head: number,
   ): Promise<E[]>
-  /** Whether any event has the entries that filters search for, even one of an erased subject. Rejects as `select` does. */
+  /**
+   * Whether any event after a position has the entries that the filters search for. Events of erased subjects count
+   * too. Rejects for the same reason as `select()`.
+   */
   hasEntries(filters: readonly CheckedFilter[], after: number): Promise<boolean>
   /** Returns the `after` for a condition, moved past the matches that `select` would drop. */
   skipErased(filters: readonly CheckedFilter[], after: number): Promise<number>
@@ -46,8 +49,9 @@ export interface BlindIndex {
 const MAX_COMBINATIONS = 256
 
 /**
- * What a caller does about fields that stored events may have encrypted. It passes a list to collect them, and checks the
- * events itself. Or it `waits` until unchecked fields are checked.
+ * Lets a caller of `blind()` accept filters on fields that stored events may have encrypted. With an array, the mixed
+ * and unchecked fields are added to it, and the caller must check the events itself. With 'waits', only unchecked
+ * fields are accepted, and the caller must wait until they are checked.
  */
 export type OnMixed = MixedField[] | 'waits'
 
@@ -89,8 +93,8 @@ export class PersonalData {
   }
 
   /**
-   * Adds filters for the other names of renamed fields, and replaces the values of searchable fields by their blind index
-   * entries. Returns the same array if that changes nothing.
+   * Adds filters for the other names of renamed fields, and replaces the values of searchable fields by their blind
+   * index entries. Returns the same array if that changes nothing.
    *
    * A filter on a mixed or unchecked field is refused, unless `mixed` says otherwise.
    */
@@ -123,7 +127,10 @@ export class PersonalData {
     return filters.some((filter) => this.searchedFields(filter).length > 0)
   }
 
-  /** Like `blind()`, for filters that the writer evaluates by itself. It cannot know about erasures, so searches are rejected. */
+  /**
+   * Like `blind()`, for filters that the writer evaluates by itself. The writer does not know which subjects are
+   * erased, so searches are rejected. `owner` names the user of the filters in the error, as in "a consumer".
+   */
   forWriter(
     given: readonly CheckedFilter[],
     argument: string,
@@ -136,7 +143,7 @@ export class PersonalData {
     throw invalidArgument(argument, problem)
   }
 
-  /** Whether filters test a field of which it is not known yet whether stored events have it encrypted. */
+  /** Whether the filters test an unchecked field: a clear field that older events may turn out to have encrypted. */
   hasUnchecked(filters: readonly CheckedFilter[]): boolean {
     if (this.#isAllChecked) return false
     return filters.some((filter) =>
@@ -155,14 +162,17 @@ export class PersonalData {
   }
 
   /**
-   * Whether a filter may be meant for other facts, although this one encrypts the field. Another program's declaration
-   * must not break every filter without `fact`.
+   * Whether a filter on a field that `fact` encrypts may be meant for other facts only. That is assumed if the filter
+   * names no facts and only another program declares `fact`, whose declaration must not break this program's filters.
    */
   #mayMeanOthers(filter: CheckedFilter, fact: string): boolean {
     return filter.fact === undefined && !this.own.has(fact)
   }
 
-  /** Groups the declared facts that a filter admits by the form of a field. Only a filter that names facts means ended ones. */
+  /**
+   * Groups the declared facts that a filter admits by the form of a field. A fact for which `stopEncrypting()` was
+   * called counts only if the filter has a `fact` member.
+   */
   #factsByForm(filter: CheckedFilter, field: string, trustsNewest: boolean) {
     const facts: Record<FieldForm, string[]> = {
       clear: [],
@@ -177,7 +187,7 @@ export class PersonalData {
     return facts
   }
 
-  /** Warns if a filter without `fact` tests a field that the envelopes of some fact may have. */
+  /** Warns if a filter without `fact` tests a field that the events of some fact may have encrypted. */
   #warnOfUnnamed(filter: CheckedFilter, field: string, what: string): void {
     if (filter.fact !== undefined) return
     const hides = ([fact, formOf]: readonly [string, FormOf]) =>
@@ -188,8 +198,8 @@ export class PersonalData {
   }
 
   /**
-   * Returns a field for which filters that were saved or started earlier miss events, because it is encrypted. If they may be
-   * meant for other facts, it only warns.
+   * Checks filters that were saved or started under an earlier declaration. Returns a field on which they would miss
+   * events, because the field is encrypted. If a filter may be meant for other facts, this only warns.
    */
   encryptedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
     for (const filter of filters) {
@@ -214,8 +224,8 @@ export class PersonalData {
 
   #blind(filter: CheckedFilter, argument: string, mixed?: OnMixed): CheckedFilter[] {
     if (filter.payload === undefined) return [filter]
-    // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values must be
-    // dropped.
+    // Narrowing to a fold's `facts` can leave no facts. The filter is still saved and sent, so its values, which may be
+    // personal data, must be dropped.
     if (filter.fact?.length === 0) return [{ fact: [] }]
     const { payload, ...others } = filter
     const clear: [string, JsonMatch[string]][] = []
@@ -268,7 +278,7 @@ function whyUnsearchable(
   return `would never match '${fact}' events, in which it is encrypted: ${advice}`
 }
 
-/** No message quotes a value, because it is personal data. */
+/** Returns the values that a filter searches for. The errors quote no value, because the values are personal data. */
 function valuesOf(wanted: JsonMatch[string], argument: string): Scalar[] {
   if (isRecord(wanted))
     throw invalidArgument(argument, 'is searchable by its whole value, so it takes no object')
@@ -285,8 +295,8 @@ export const TOO_MANY_DIGITS =
   'is searchable, and has a number with more digits than JavaScript can hold: use a string'
 
 /**
- * Narrows filters to events that have one of these tags. A filter has only one `any` list, so it may have to be
- * multiplied.
+ * Narrows filters to events that have one of these tags. A filter has only one `any` list, so if that list is taken,
+ * the filter is replaced by one copy for each tag.
  */
 function withOneOf(
   filters: readonly CheckedFilter[],

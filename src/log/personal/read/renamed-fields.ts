@@ -17,7 +17,10 @@ const MAX_ALTERNATIVES = 256
 const keyOf = ({ fact: _, payload = {}, ...rest }: CheckedFilter): string =>
   stringifyJson([rest, Object.entries(payload).sort(([one], [other]) => (one < other ? -1 : 1))])
 
-/** Adds no filter that is there already, because filters may pass through here again. Returns the same array if it adds none. */
+/**
+ * Returns the filters, plus an alternative for each other name of a renamed field. Filters may pass through here
+ * repeatedly, so existing alternatives are not added again. Returns the same array if nothing is added.
+ */
 export function withOtherNames(
   filters: readonly CheckedFilter[],
   renames: readonly Rename[],

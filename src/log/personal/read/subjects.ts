@@ -1,4 +1,4 @@
-// Finds out whom a stored event of a personal fact is about, and what it has in the clear.
+// Finds the subject that a stored event of a personal fact names, and the fields that the event has in the clear.
 
 import { isRecord } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
@@ -28,12 +28,12 @@ export function allSubjectPaths(
   return [...new Map(paths.map((path) => [path.join('\0'), path])).values()]
 }
 
-/** The paths of one subject, which are several if its field was renamed. */
+/** The paths at which events name one subject. There are several if the subject's field was renamed. */
 export type SubjectPaths = readonly (readonly string[])[]
 
 /**
- * Returns the different subjects that versions have declared for a fact. `present` has those that processes may still be
- * using, and `former` the others, unless `stopEncrypting()` has retired them.
+ * Returns the distinct subject paths in all versions of a fact's declaration. `present` has the paths that processes
+ * may still be using. `former` has the older paths, except those that `stopEncrypting()` has retired.
  */
 export function declaredSubjects(
   { own, history }: PersonalData,
@@ -65,7 +65,10 @@ export function namedSubject(
   return undefined
 }
 
-/** Looks in the stored event, and then in its decrypted and upcast payload. Throws if this process lacks the key. */
+/**
+ * Looks for the subject in the stored event first, and then in its decrypted and upcast payload. Throws if this process
+ * lacks the key.
+ */
 function subjectIn(event: RecordedEvent, [part, ...names]: readonly string[]): string | undefined {
   if (part === 'entity') return event.entity
   const at = (read: () => unknown): string | undefined => {

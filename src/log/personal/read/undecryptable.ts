@@ -1,5 +1,5 @@
-// Anybody who may append can store an envelope that will never open. Readers that serve everybody skip such an event
-// when its error reaches them, so that intact events need no check in advance.
+// Anybody who may append can store an envelope that can never be decrypted. Readers that serve all tenants, such as
+// projections, skip such an event when they catch its error, so that intact events need no check in advance.
 
 import { warn } from '../../../base/warnings.js'
 
