@@ -110,6 +110,6 @@ export interface ProjectionReply {
   readonly position: number
   /** Whether the projection has finished starting, which includes loading its saved state. */
   readonly hasBegun: boolean
-  /** Why the request was not fulfilled, or '' for a temporary obstacle. Undefined on success. */
+  /** The outcome in its wire form: undefined, '' or a reason. Only request-outcome.ts interprets it. */
   readonly why?: string | undefined
 }

@@ -27,6 +27,7 @@ import { validHead } from '../snapshots/encrypted.js'
 import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
+import { failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 import type { RunningProjection } from './running-projection.js'
 import {
   DAY_MS,
@@ -77,8 +78,8 @@ export class ProjectionRegistry {
     this.records = new StateRecords(session, state, time)
     this.encryptedSnapshots = new EncryptedSnapshots({ session, state })
     void this.#registrar.run(async () => {
-      const failed = await this.#registerAll()
-      if (failed !== undefined && !session.closed) throw failed.reason
+      const failure = await this.#registerAll()
+      if (failure !== undefined && !session.closed) throw failure.reason
       return Infinity
     }, Infinity)
   }
@@ -108,7 +109,7 @@ export class ProjectionRegistry {
     const reach = async (projection: RunningProjection): Promise<void> => {
       while (
         this.#running.has(projection) &&
-        (await projection.ask({ to: 'pass', position })) === ''
+        (await projection.ask({ to: 'pass', position })).kind === 'tryLater'
       ) {
         if (now() >= until) return void (await projection.ask({ to: 'lack' }))
         await wait(POLL_MS)
@@ -293,13 +294,13 @@ export class ProjectionRegistry {
         continue
       const lacking = await newest(expiry, filters, { after: hasBegun ? projection.position : -1 })
       if (lacking === undefined) continue
-      const why = await projection.ask({
+      const outcome = await projection.ask({
         to: isRecorded ? 'reach' : 'keep',
         position: lacking.position,
       })
-      if (why !== undefined) await spare(expiry, filters, hasBegun ? projection.position : -1)
+      if (outcome.kind !== 'done') await spare(expiry, filters, hasBegun ? projection.position : -1)
     }
-    const reasons = new Map<StateKey, string | undefined>()
+    const outcomes = new Map<StateKey, RequestOutcome>()
     const lackingIn = async (key: StateKey) => {
       const model = records.get(key)?.model
       if (model === undefined) return undefined
@@ -309,15 +310,16 @@ export class ProjectionRegistry {
     }
     for (const key of [...records.keys()]) {
       const lacking = await lackingIn(key)
-      if (lacking !== undefined) reasons.set(key, await this.#catchUpAndSave(key, lacking.position))
+      if (lacking !== undefined)
+        outcomes.set(key, await this.#catchUpAndSave(key, lacking.position))
     }
     // All are checked again, because a deletion may have outdated one state while the rule waited for another.
     for (const [key, record] of [...records]) {
       const lacking = this.#isAbandoned(key, record) ? undefined : await lackingIn(key)
       if (lacking === undefined) continue
       await spare(expiry, lacking.filters, lacking.after)
-      const why = reasons.get(key)
-      if (why) this.#warn(rule, record.name, why)
+      const outcome = outcomes.get(key)
+      if (outcome?.kind === 'failed') this.#warn(rule, record.name, outcome.reason)
     }
   }
 
@@ -329,25 +331,23 @@ export class ProjectionRegistry {
     return Math.min(position, head?.version ?? -1)
   }
 
-  /**
-   * Asks a projection to catch up to a position and save its state. Returns undefined on success, '' for a temporary
-   * obstacle, and otherwise the reason.
-   */
-  async #catchUpAndSave(key: StateKey, position: number): Promise<string | undefined> {
-    let why = this.#errors.get(key)
+  /** Asks each running instance of a projection in turn to catch up to a position and save, until one succeeds. */
+  async #catchUpAndSave(key: StateKey, position: number): Promise<RequestOutcome> {
+    const error = this.#errors.get(key)
+    let outcome = error === undefined ? undefined : failed(error)
     const running = [...this.#running].filter((projection) => projection.key === key)
     for (const projection of running) {
-      why = await projection.ask({ to: 'keep', position })
-      if (why === undefined) return undefined
+      outcome = await projection.ask({ to: 'keep', position })
+      if (outcome.kind === 'done') break
     }
-    if (why !== undefined) return why
+    if (outcome !== undefined) return outcome
     const { usedAt = 0 } = (await this.records.all()).get(key) ?? {}
     // A projection that runs on another node updates its record only once a day.
     const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
     const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
     return isStarting
-      ? ''
-      : `it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`
+      ? TRY_LATER
+      : failed(`it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`)
   }
 
   #isAbandoned(key: StateKey, { usedAt }: StateRecord): boolean {

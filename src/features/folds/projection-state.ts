@@ -34,6 +34,7 @@ import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
+import { DONE, encodeOutcome, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 import { newer, snapshotsOf, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
@@ -250,34 +251,33 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   async #answer(request: ProjectionRequest): Promise<ProjectionReply> {
-    // An unavailable journal counts as temporary. The node issues its own warning about it.
-    const why = await this.#handle(request).catch((error: unknown) =>
-      hasCode(error, 'ERR_JOURNAL')
-        ? ''
-        : this.#input.hasPlaintext
-          ? withheld(error)
-          : (fromNative(error) as Error).message,
-    )
+    const outcome = await this.#handle(request).catch((error: unknown) => {
+      // An unavailable journal counts as temporary. The node issues its own warning about it.
+      if (hasCode(error, 'ERR_JOURNAL')) return TRY_LATER
+      return failed(
+        this.#input.hasPlaintext ? withheld(error) : (fromNative(error) as Error).message,
+      )
+    })
+    const why = encodeOutcome(outcome)
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
   }
 
-  /**
-   * Handles a request from the writer. Returns undefined on success, '' for a temporary obstacle, and otherwise the
-   * reason.
-   */
-  async #handle(request: ProjectionRequest): Promise<string | undefined> {
-    if (request.to === 'tell') return undefined
-    if (request.to === 'renew') return this.#renew().then(() => undefined)
-    if (request.to === 'lack') return void this.#stopSaving()
-    if (request.to === 'pass') return void (await this.#catchUpForExpiry(request.position))
-    if (!this.#hasBegun) return ''
+  async #handle(request: ProjectionRequest): Promise<RequestOutcome> {
+    if (request.to === 'tell') return DONE
+    if (request.to === 'renew') return this.#renew().then(() => DONE)
+    if (request.to === 'pass') return this.#catchUpForExpiry(request.position).then(() => DONE)
+    if (request.to === 'lack') {
+      this.#stopSaving()
+      return DONE
+    }
+    if (!this.#hasBegun) return TRY_LATER
     await this.#projection.reach(request.position)
-    if (this.key === undefined || request.to === 'reach') return undefined
-    if (this.#input.skipped?.count) return HAS_SKIPPED
-    if (this.#projection.current().keys !== undefined) return HAS_PLAINTEXT
-    if (now() < this.#cooldownUntil || this.#isRebuilding) return ''
+    if (this.key === undefined || request.to === 'reach') return DONE
+    if (this.#input.skipped?.count) return failed(HAS_SKIPPED)
+    if (this.#projection.current().keys !== undefined) return failed(HAS_PLAINTEXT)
+    if (now() < this.#cooldownUntil || this.#isRebuilding) return TRY_LATER
     await this.#save(true)
-    return undefined
+    return DONE
   }
 
   /**

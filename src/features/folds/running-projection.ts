@@ -8,6 +8,7 @@ import { checkFilters } from '../../log/read/filter.js'
 import type { StateKey } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
 import type { ProjectionDescription, ProjectionReply, ProjectionRequest } from './calls.js'
+import { decodeOutcome, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 
 export class RunningProjection {
   readonly key: StateKey | undefined
@@ -26,15 +27,13 @@ export class RunningProjection {
     this.#call = call
   }
 
-  /**
-   * Sends a request. Returns undefined on success, '' for a timeout or a temporary obstacle, and otherwise the reason.
-   */
-  async ask(request: ProjectionRequest): Promise<string | undefined> {
+  /** Sends a request. It never rejects: without a reply in time, the outcome is `tryLater`. */
+  async ask(request: ProjectionRequest): Promise<RequestOutcome> {
     const asked = within(TIMEOUTS.projectionReply, this.#call.ask?.(request), undefined)
     const answer = await asked.catch(() => undefined)
-    if (answer === undefined) return ''
+    if (answer === undefined) return TRY_LATER
     this.position = answer.position
     this.hasBegun = answer.hasBegun
-    return answer.why
+    return decodeOutcome(answer.why)
   }
 }
