@@ -5,6 +5,7 @@
 // saved if some of its events have already expired.
 
 import { isOutdatedDecision } from '../../base/errors.js'
+import { invariant } from '../../base/invariant.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { isFirstWarningOf, warn } from '../../base/warnings.js'
@@ -46,6 +47,8 @@ export class EncryptedSnapshots {
         const isSpared = await expiry.spareNeeded(states)
         for (const [nth, state] of states.entries()) if (isSpared[nth]) this.#warn(rule, state)
       }
+      // The rule may not have seen a snapshot that is still being written, and would not have spared its events.
+      invariant(this.#writes.size === 0, 'no encrypted snapshot is being saved while events expire')
       return hide()
     })
   }

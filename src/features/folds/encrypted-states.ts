@@ -66,12 +66,14 @@ export function encryptState(
   return { head, state: joined([header, subjects, bytes]) }
 }
 
+export const isEncryptedState = (state: Uint8Array): boolean => state[0] === VERSION
+
 /** Splits an encrypted state into its subjects and its ciphertext. Returns undefined if it has an unknown format. */
 export function partsOfEncrypted(
   state: Uint8Array,
 ): { readonly subjects: string[]; readonly ciphertext: Buffer } | undefined {
+  if (!isEncryptedState(state)) return undefined
   const bytes = Buffer.from(state.buffer, state.byteOffset, state.length)
-  if (bytes[0] !== VERSION) return undefined
   const end = HEADER_BYTES + bytes.readUInt32LE(1)
   const subjects = bytes.toString('utf8', HEADER_BYTES, end).split('\0')
   return { subjects, ciphertext: bytes.subarray(end) }

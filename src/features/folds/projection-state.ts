@@ -5,6 +5,7 @@ import { messageOf } from '../../base/describe.js'
 import { isLogReplaced } from '../../base/error-data.js'
 import { fromNative, hasCode } from '../../base/errors.js'
 import { withheld } from '../../base/impersonal.js'
+import { invariant } from '../../base/invariant.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
@@ -32,6 +33,7 @@ import { encryptState, hasErased } from './encrypted-states.js'
 import { warnOfOmitted } from './expiry-warnings.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
+import { assertSavable } from './invariants.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
 import { DONE, encodeOutcome, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
@@ -453,6 +455,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       copy = copyState(this.#context, this.#fold, this.#input, snapshot, deletionEpoch)
       if (keys !== undefined) copy = encryptState(key, copy, keys)
       if (copy.state.length > MAX_BYTES) throw new Error('one is larger than 512 MiB')
+      invariant(this.#hasBegun, 'a projection saves its state only after it has finished starting')
+      assertSavable({ key, copy, plainKey, keys, skipped: this.#input.skipped?.count ?? 0 })
     } catch (error) {
       warnUnsaved(this.fold, error as Error, keys !== undefined)
       throw error
