@@ -102,7 +102,7 @@ export const races = [
     workload: 'commands',
     mode: 'embedded',
     edits: [
-      [REGISTRY, 'this.#registrar.wake(1000)', 'void this.#unstored.delete(key)'],
+      [REGISTRY, 'this.#registrar.wake(1000)', 'void this.#unrecorded.delete(key)'],
       [REGISTRY, '!records.has(hashedKeyOf(key))', 'false'],
     ],
   },

@@ -35,7 +35,7 @@ export class ProjectionFailures {
   readonly #keys: DataKeys | undefined
   /** Set if `onRetry` has thrown, perhaps the error that it was given. */
   #hasListenerThrown = false
-  /** Takes the place of a message that may quote a deleted event. */
+  /** If set, this text is recorded instead of an error message, which may quote a deleted event. */
   #substitute: string | undefined
 
   constructor(definition: ProjectionDefinition, keys: DataKeys | undefined) {
@@ -93,13 +93,18 @@ export class ProjectionFailures {
     return this.newest.error
   }
 
-  /** Replaces the newest message, and that of any failure of the events which have been read so far. */
+  /**
+   * Replaces the message of the newest failure. Later failures get the substitute too until `beginAttempt()`, because
+   * they may quote events that were read before the deletion.
+   */
   replaceMessage(substitute: string): void {
     this.#substitute = substitute
     if (this.newest !== undefined) this.newest = { ...this.newest, error: substitute }
   }
 
-  /** Call this before events are read anew. */
+  /**
+   * Call this before the events are read again from the log, after which errors can no longer quote the deleted events.
+   */
   beginAttempt(): void {
     this.#substitute = undefined
   }

@@ -23,7 +23,7 @@ const DROPPED = 'The message was dropped when the projection lost its lease.'
 
 export interface RunnerStatus {
   readonly position: number
-  /** See `ConsumerRecord`. */
+  /** The revision and checkpoint at which the tables are known to contain no personal data. */
   readonly plainAt: string | undefined
   /** `summary` is set if `error` is encrypted. */
   readonly failure:
@@ -33,7 +33,7 @@ export interface RunnerStatus {
 
 export interface LeaseHolder {
   readonly filters: readonly CheckedFilter[]
-  /** What it has been waiting for, other than the next attempt after a failure of its database. */
+  /** Describes what the projection has been waiting for, unless that is the retry after a failure of its database. */
   problem(): string | undefined
   status(): RunnerStatus
   /** Receives the `plainAt` of the previous owner. */
@@ -99,7 +99,10 @@ export class ProjectionLease {
     return this.#ownership.close()
   }
 
-  /** The runner applies the events, so a run only answers the writer and saves the last status. */
+  /**
+   * Prepares the consumer's `Run` for this lease. The runner applies the events, so the `Run` only answers the writer's
+   * requests and saves the last status.
+   */
   async #prepare(lost: AbortSignal): Promise<() => Run> {
     const record = await readRecord(this.#context.state, this.name).catch(() => undefined)
     this.missed = record?.missed ?? 0

@@ -16,7 +16,7 @@ import type { Tables } from './tables.js'
 
 type Filters = readonly CheckedFilter[]
 
-/** Returns a text with which every match of the pattern begins. */
+/** Returns a prefix of every name that the pattern matches. */
 const startOf = (pattern: Pattern): string =>
   String(typeof pattern === 'string' ? pattern : Object.values(pattern)[0]).replace(
     /[^\w:/.-].*/s,
@@ -50,8 +50,9 @@ export class MatchChanges {
   }
 
   /**
-   * Compares the checkpoint's match with this one. Call it before requesting the lease, which replaces the record.
-   * Returns true if another match has taken the checkpoint over from this process.
+   * Compares the `match` that the checkpoint belongs to with this process's. Call this before requesting the lease,
+   * because that replaces the record with the other filters. Returns true if a process with another `match` has taken
+   * the checkpoint over from this one.
    */
   async check(lease: string): Promise<boolean> {
     const { match, position } = this.#tables
@@ -66,8 +67,9 @@ export class MatchChanges {
   }
 
   /**
-   * Takes the checkpoint over at the start, so that older processes cannot pass events which only this match selects, and
-   * whenever this process is active. Returns true if the checkpoint must be read again.
+   * Signs the checkpoint with the digest of this process's `match`, so that processes with another `match` cannot move
+   * it past events that only this one selects. That happens at the start, and again whenever this process is active.
+   * Returns true if the checkpoint must be read again.
    */
   async claim(isActive: boolean): Promise<boolean> {
     const tables = this.#tables
@@ -89,7 +91,10 @@ export class MatchChanges {
     return mustSign
   }
 
-  /** Refuses a start if the other match has passed events of this one. Warns if it is too late for that, or not certain. */
+  /**
+   * Throws at the start if the other `match` has moved the checkpoint past events that only this one selects. It only
+   * warns if this projection has already started, or if the other filters are unknown.
+   */
   async #compare(other: Filters | undefined, position: number): Promise<void> {
     const { session } = this.#context
     const { name, filters, partial } = this.#definition

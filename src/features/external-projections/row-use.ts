@@ -6,7 +6,10 @@ import { bothUses, type KeyUse } from '../../log/personal/read/key-use.js'
 const markOf = ({ revision, checkpoint }: TargetState): string => `${revision} ${checkpoint}`
 
 export class RowUse {
-  /** The `plainAt()` that the previous owner saved. It is outdated after a crash, and then matches no state. */
+  /**
+   * The result of `plainAt()` that the previous owner saved. After a crash it is outdated, and so does not match the
+   * tables' revision and checkpoint.
+   */
   inherited: string | undefined
   #use: KeyUse
   /** The state of the tables that this process last committed. */
@@ -15,7 +18,7 @@ export class RowUse {
   at(state: TargetState): KeyUse {
     const isKnown =
       state.checkpoint === '' || [this.#committed, this.inherited].includes(markOf(state))
-    // An erased key would make all later messages unreadable.
+    // Error messages are encrypted with this key, so an erased key would make all later messages unreadable.
     const isErased = typeof this.#use === 'object' && this.#use.isErased
     return isKnown && !isErased ? this.#use : 'anybody'
   }

@@ -60,13 +60,16 @@ export class Runner implements LeaseHolder {
   #backlog: { readonly checkpoint: Checkpoint; readonly since: number } | undefined
   /** Whether this standby is applying events without the lease. See `TIMEOUTS.stepIn`. */
   #isSteppingIn = false
-  /** No event between the checkpoint and this position matches the filters. */
-  #passed = -1
+  /**
+   * The position up to which the log has been scanned. No event between the checkpoint and this position matches the
+   * filters.
+   */
+  #scannedUpTo = -1
   #isLive = false
   /** The events up to this position are known to be on disk. */
   #synced = -1
   #pollMs = POLL_MS
-  /** How many of the skipped events the lease counts as missed. */
+  /** How many of the skipped undecryptable events are already included in `lease.missed`. */
   #skippedCounted = 0
   /** Whether the checkpoint has yet to be compared with the log. */
   #mustCheck = true
@@ -103,7 +106,7 @@ export class Runner implements LeaseHolder {
   }
 
   status(): RunnerStatus {
-    const position = Math.max(this.#tables.position, this.#passed)
+    const position = Math.max(this.#tables.position, this.#scannedUpTo)
     const plainAt = this.#tables.rowUse?.plainAt(this.#tables.state)
     return { position, plainAt, failure: this.#failures.newest }
   }
@@ -127,7 +130,10 @@ export class Runner implements LeaseHolder {
     return `The projection '${this.#definition.name}' has waited for its database for over ${TIMEOUTS.longWait / 1000} seconds. ${cause}`
   }
 
-  /** A transaction that has reached the program's code warns by itself. */
+  /**
+   * Warns once of a database call that hangs before `reset` or `apply` is called. After that point, the transaction
+   * issues its own warning.
+   */
   #warnOfLongWait(): void {
     const { pending } = this.#tables
     const problem =
@@ -178,7 +184,7 @@ export class Runner implements LeaseHolder {
 
   /** Reads the checkpoint, and then either applies events for as long as possible, or returns a standby's pause. */
   async #round(): Promise<number> {
-    this.#passed = -1
+    this.#scannedUpTo = -1
     const { id, checkpoint } = await this.#tables.refresh()
     if (this.#mustCheck && !(await this.#checkOrRebuild(checkpoint))) return 0
     const name = `${this.#definition.name}@${id}`
@@ -203,7 +209,10 @@ export class Runner implements LeaseHolder {
     return delayMs
   }
 
-  /** Returns whether the log has the tables' checkpoint. Otherwise it resets them if it may, and throws if not. */
+  /**
+   * Returns true if the log has the tables' checkpoint. If a restore has lost the checkpoint, this resets the tables
+   * and returns false with `rebuildAfterRestore`, and throws without that option.
+   */
   async #checkOrRebuild(checkpoint: Checkpoint): Promise<boolean> {
     try {
       await checkStart(this.#context, checkpoint || -1)
@@ -306,9 +315,9 @@ export class Runner implements LeaseHolder {
    */
   async #poll(): Promise<boolean> {
     const tables = this.#tables
-    // A checkpoint alone asks for no upload.
-    const isLimited = this.#awaitsBucket && this.#passed > tables.position
-    const position = Math.min(this.#passed, isLimited ? await this.#confirm(-1) : Infinity)
+    // Moving only the checkpoint is not worth an upload, so it moves no further than the bucket has already confirmed.
+    const isLimited = this.#awaitsBucket && this.#scannedUpTo > tables.position
+    const position = Math.min(this.#scannedUpTo, isLimited ? await this.#confirm(-1) : Infinity)
     this.#refuseOtherLog()
     if (position > tables.position) {
       const passed = await checkpointAt(this.#context.session, position)
@@ -323,7 +332,8 @@ export class Runner implements LeaseHolder {
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
     const position = positionOf(checkpoint || -1)
     await (this.#awaitsBucket ? this.#confirm(position) : this.#syncUpTo(position))
-    // A restored server has confirmed or synced other events than those that were read.
+    // If the server was restored meanwhile, the sync or confirmation was for different events than those that were
+    // read.
     this.#refuseOtherLog()
     return this.#tables.commit(events, checkpoint)
   }
@@ -337,7 +347,7 @@ export class Runner implements LeaseHolder {
   }
 
   #advance(position: number, applied: number): void {
-    this.#passed = position
+    this.#scannedUpTo = position
     this.#failures.clear()
     this.task.succeeded()
     this.#progress?.report(applied, position)
@@ -356,16 +366,16 @@ export class Runner implements LeaseHolder {
   }
 
   /**
-   * Returns the pause after a failure of the database, and throws other errors. The task must not report the former,
-   * which belong to `onRetry`, and may quote personal data.
+   * Returns the backoff after a failure of the database, and rethrows other errors. Failures of the database must not
+   * reach the task, which would report them: they go to `onRetry`, and may quote personal data.
    */
   async #pauseAfter(error: unknown): Promise<number> {
     const { state, isClosing } = this.#tables
     // The owner may be failing for the same reason, so a standby restarts its wait before stepping in.
     this.#backlog = undefined
     if (hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && state.revision >= 0) {
-      // Only a server can go back while it is in use. Otherwise the tables were changed by another copy of the store,
-      // and the two would rebuild them in turn.
+      // Only a server's log can be restored while the projection is running. In any other case, another copy of the
+      // store has changed the tables, and rebuilding would make the two copies overwrite each other for ever.
       const mayBeRestored =
         isLogReplaced(error) || (this.#context.session.isRemote && !this.#mustCheck)
       if (!mayBeRestored) throw diverged(this.#definition.name, state, this.#context.info.id)

@@ -31,7 +31,7 @@ export class TargetFailure {
   event: RecordedEvent | undefined
   /** The position of the first event that could not be committed. */
   from: number | undefined
-  /** The transaction of events that failed, if the store has encryption. */
+  /** Tracks whose personal data the failed transaction has used. It is set only if the store has encryption. */
   tracked: HandlerAttempt | undefined
 
   constructor(error: unknown, isOutage: boolean) {
@@ -54,15 +54,17 @@ export class Tables {
   state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
   /** The time of that read or commit. */
   checkedAt = 0
-  /** The digest of the match that the checkpoint then belonged to, if it was signed. */
+  /**
+   * The digest of the `match` that the checkpoint belonged to at that time, or undefined if the row had no signature.
+   */
   match: string | undefined
-  /** The checkpoint's position when it was last seen to belong to no other match. */
+  /** The checkpoint's position when the row was last seen with this process's `match`, or without a signature. */
   ownPosition = -1
   /** Once this is set, no transaction is committed. */
   isClosing = false
   /** The call to the database that is under way: when it began, and whether it has got as far as the program's code. */
   pending: { readonly since: number; hasBegunWork: boolean } | undefined
-  /** The undecryptable events that committed transactions have passed. */
+  /** The undecryptable events that committed transactions have skipped. */
   readonly skipped: SkippedEvents
   /** Undefined without encryption. */
   readonly rowUse: RowUse | undefined
@@ -126,7 +128,10 @@ export class Tables {
     }
   }
 
-  /** See `ProjectionTarget`. */
+  /**
+   * Changes the digest of `match` in the row, and returns the checkpoint. Returns undefined if the row's id, revision
+   * or digest has changed since it was read.
+   */
   sign(from: string | undefined, to: string): Promise<Checkpoint | undefined> {
     return this.#call(() => this.#target.sign(this.state, from, to))
   }

@@ -85,15 +85,18 @@ export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
 }
 
 /**
- * Rejects if events have expired that a query's state needs, and that its saved state cannot supply. If a projection has
- * the same filters in another order, it returns that projection's key.
+ * Rejects if events have expired that a query's state needs, and that its saved state cannot supply. If a projection
+ * has the same filters in another order, it returns that projection's key.
  */
 export const REFUSE_LOST_STATE: CallDeclaration<
   { readonly key: StateKey; readonly hasState: boolean },
   StateKey | undefined
 > = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }
 
-/** What the writer asks of a projection. `tell` asks only for its position. The values of `to` are sent over RPC. */
+/**
+ * A request from the writer to a projection. `tell` asks only for the projection's position. The values of `to` are
+ * sent over RPC, so they must not change.
+ */
 export type ProjectionRequest =
   | { readonly to: 'tell' }
   /** Advance to the current deletion epoch, before a compaction purges the events that are needed to check that. */

@@ -1,3 +1,4 @@
+// Declares the parts of a store that the writer's handlers for folds and projections depend on.
 import type { WriterContext } from '../../log/context.js'
 import type { FencingToken } from '../../log/writer.js'
 import type { ProjectionRegistry } from './projection-registry.js'
@@ -8,7 +9,6 @@ export interface NodeLeases {
   during(name: string, work: (fencingToken: FencingToken) => Promise<void>): Promise<void>
 }
 
-/** What the writer's handlers for folds and projections need. */
 export interface FoldContext extends WriterContext {
   readonly projections: ProjectionRegistry
   /** Set if the store is a node. */

@@ -49,8 +49,8 @@ interface Scan {
 }
 
 /**
- * The result of a fast scan that gave up. The state may have shared or cyclic references, so visited objects must be
- * tracked.
+ * The result of a fast scan that has reached its limits. The state may have shared or cyclic references, so the scan is
+ * repeated with a set of visited objects.
  */
 const NEEDS_TRACKING = ' '
 
@@ -90,7 +90,7 @@ function flawIn(
     : describeInstance(value)
 }
 
-/** The tags of an event are frozen, but are no constant. */
+/** An event's array of tags is frozen, but it is not a constant of the program, so it needs no warning. */
 const mayBeTags = (value: object): boolean =>
   Array.isArray(value) && value.every((item) => typeof item === 'string')
 

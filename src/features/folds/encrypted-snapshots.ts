@@ -62,7 +62,7 @@ export class EncryptedSnapshots {
     const entity = entityOfState(key) as string
     const { plain, missing } = await fallbackOf(this.#context, entity, head)
     if (missing >= 0) return undefined
-    const after = plain !== undefined && canStandIn(plain, head) ? plain.version : -1
+    const after = plain !== undefined && isUsableAsFallback(plain, head) ? plain.version : -1
     const needs = { snapshot: head.name, facts: head.facts && [...head.facts], unrelated: [] }
     return { entity, after, last: head.version, needs }
   }
@@ -113,8 +113,8 @@ export class EncryptedSnapshots {
   }
 
   /**
-   * Whether a new snapshot would become the only record of expired events. If the stored one is already in that
-   * position, as earlier releases allowed, it may be replaced, so that its entity keeps loading.
+   * Whether a new snapshot would become the only record of expired events. If the stored snapshot is already their only
+   * record, as earlier releases allowed, it may be replaced, so that the entity can still be loaded.
    */
   async #wouldHoldExpired(key: StateKey, head: SavedHead): Promise<boolean> {
     if (!this.#context.session.native.hasExpired) return false
@@ -135,7 +135,7 @@ export class EncryptedSnapshots {
  * Whether the fold is certain to accept its plain snapshot, which may predate a change to the fold. The writer cannot
  * know whether the fold has an `upgrade`, so it assumes that there is none.
  */
-function canStandIn(plain: SavedHead, { revision, facts, savedAt }: SavedHead): boolean {
+function isUsableAsFallback(plain: SavedHead, { revision, facts, savedAt }: SavedHead): boolean {
   const hasFact = (fact: string): boolean => plain.facts?.includes(fact) === true
   const hasFacts = plain.facts === undefined || facts?.every(hasFact) === true
   return plain.revision >= revision && (hasFacts || plain.savedAt >= savedAt)

@@ -1,5 +1,6 @@
-// Warns, once for each fold and open store, that retention rules take events which a fold may need. These are the cases
-// that cannot be refused, because the program may be right. A check that fails never fails its call.
+// Warns, once for each fold and open store, that retention rules expire events which a fold may need. These cases are
+// not errors, because the program may not need the events after all. If a check itself fails, the call that triggered
+// it still succeeds.
 
 import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
@@ -14,8 +15,8 @@ import { newestExpired } from '../snapshots/expired.js'
 import type { FoldInput } from './input.js'
 
 /**
- * Where a check needs the thread pool or the network, only this many of a fold's loads are checked. Afterwards it is one in
- * this many, and the first after each expiry.
+ * If a check needs the thread pool or the network, it runs only for this many of a fold's first loads. After that, it
+ * runs for one load in this many, and for the first load after each expiry.
  */
 const COSTLY_CHECKS = 100
 /** If a program generates more folds, the rest are not checked. */
@@ -59,7 +60,7 @@ export async function warnOfOmitted<S, E extends EventType>(
   after: number,
   asOf?: number,
 ): Promise<void> {
-  // Such a load is refused if it lacks events.
+  // A load of an entity by a fold that lists its facts needs no warning, because it rejects if it lacks events.
   if (entity !== undefined && facts !== undefined) return
   const { session } = context
   const checks = checksOf(context, fold)
@@ -105,7 +106,10 @@ async function matchesExpired(
   )
 }
 
-/** Only the entity and fact of a purged event are known, so any other filter would seem to match all of them. */
+/**
+ * Whether a filter can be checked against purged events. Only their entity and fact are known, so a filter that names
+ * neither would seem to match all of them.
+ */
 const isCheckable = (filter: CheckedFilter): boolean =>
   filter.clock === undefined &&
   (filter.entity !== undefined || filter.fact !== undefined || Object.keys(filter).length === 0)
@@ -121,7 +125,7 @@ export function warnOfRules<S, E extends EventType>(
 ): void {
   const { session, state, isLimited } = context
   if (entity === undefined || isLimited || session.closed) return
-  // A client spends no call on a store that shows no sign of having rules.
+  // Reading the rules costs a client a round trip, so it does that only after some events have expired.
   if (session.isRemote && !session.native.hasExpired) return
   const checks = checksOf(context, fold)
   if (checks === undefined || checks.hasReadRules) return

@@ -10,11 +10,14 @@ import type { EventType, Fold } from '../../types/index.js'
 export const DEFAULT_REVISION = 1
 
 export interface Fingerprint extends FoldFingerprint {
-  /** Numbers the fold objects of one process. */
+  /** The serial number of the fold object within this process. */
   readonly object: number
 }
 
-/** The fold objects that have had one name and revision in this process. */
+/**
+ * Tracks the fold objects with one name and revision in this process: the serial number of the first, and whether there
+ * have been others.
+ */
 export interface NameInUse {
   readonly first: number
   hasOthers: boolean
@@ -58,7 +61,7 @@ const keyOf = ({ name, revision = DEFAULT_REVISION }: Named): string => `${revis
 
 export const nameInUse = (fold: Named): NameInUse | undefined => names.get(keyOf(fold))
 
-/** Returns the number of a fold object that has not been seen before. */
+/** Assigns a serial number to a new fold object, and records that it uses its name. */
 function addObject(fold: Named): number {
   const object = instance.objects++
   if (fold.name === undefined) return object

@@ -12,7 +12,7 @@ export interface SnapshotLookup {
   readonly key: StateKey
   /** Describes the state that the caller has cached in memory. */
   readonly recent?: SnapshotOrigin
-  /** Whether the state log may have a newer one. */
+  /** Whether the state log may have a newer state than the cached one. */
   readonly mayBeSaved: boolean
 }
 

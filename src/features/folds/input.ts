@@ -37,7 +37,7 @@ type InputOptions = { readonly [K in 'facts' | 'decrypt']?: Fold<unknown>[K] | u
 /** The last position that a read includes, and the signal that aborts it. */
 export type Bounds = Pick<Window, 'signal'> & {
   readonly asOf?: number
-  /** Set if all erasures that are recorded up to `asOf` have reached the keys. */
+  /** Set if the key cache already reflects every erasure that the log records up to `asOf`. */
   readonly knowsErasures?: boolean
   /** Set if a state that omits expired events needs no warning. */
   readonly isQuiet?: boolean
@@ -117,7 +117,7 @@ export interface FoldInput<E extends EventType> {
   isConflict(error: TetralogError): boolean
 }
 
-/** Returns those of an entity's events that its fold needs. */
+/** Returns the events whose facts the fold lists, or all events if it lists none. */
 export function neededOf<T extends { readonly fact: string }>(
   { facts }: Pick<FoldInput<EventType>, 'facts'>,
   events: readonly T[],
@@ -376,8 +376,9 @@ function withFacts(filter: CheckedFilter, facts: readonly string[]): CheckedFilt
 }
 
 /**
- * Returns the input for a caller's filters. Values of searchable fields are replaced by their blind index entries here.
- * Whoever reads it must wait for unchecked fields.
+ * Returns the input for a caller's filters, in which values of searchable fields are replaced by their blind index
+ * entries. Before reading the input, the caller must await `whenChecked()` if a filter names a field that is still
+ * unchecked.
  */
 export function matchInputOf<E extends EventType>(
   context: StoreContext,

@@ -11,7 +11,10 @@ import { keepState } from './keeping.js'
 import type { LoadedState } from './load.js'
 import { RECENT_EVENTS } from './snapshots.js'
 
-/** Loads an entity's state like `loadState()`, if that takes one read and no waiting, as it does for most entities. */
+/**
+ * Loads an entity's state like `loadState()`, if one synchronous read is enough, as it is for most entities. Returns
+ * undefined otherwise.
+ */
 export function loadNow<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,

@@ -24,7 +24,7 @@ import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state
 import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { validHead } from '../snapshots/encrypted.js'
-import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
+import { type FilterTerms, widenFilters } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
 import { failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
@@ -57,7 +57,7 @@ export class ProjectionRegistry {
   readonly #mutex = new Mutex()
   readonly #saving = new Mutex()
   /** The starts that are not recorded yet, for example because the disk is full. */
-  readonly #unstored = new Map<StateKey, ProjectionStart & { store(): Promise<void> }>()
+  readonly #unrecorded = new Map<StateKey, ProjectionStart & { store(): Promise<void> }>()
   readonly #storing = new Locks()
   readonly #registrar: Task
 
@@ -157,27 +157,27 @@ export class ProjectionRegistry {
         return { name, usedAt, model }
       }
       const store = () => this.records.update(key, change).then(() => this.#dropErased(key))
-      this.#unstored.set(key, { ...start, store })
-      // The projection may run meanwhile, because saves and rules store its record before they rely on it.
+      this.#unrecorded.set(key, { ...start, store })
+      // The projection may run before its record is stored, because each save and each rule first tries to store it.
       const settled = this.register(key).catch(() => this.#registrar.wake(1000))
-      // Reading must not block on an unavailable journal.
+      // On a node, the write waits for the journal. An unavailable journal must not block reads, hence the timeout.
       await (this.#info.isNode ? within(RECORD_TIMEOUT_MS, settled, undefined) : settled)
       return undefined
     })
   }
 
-  /** Records the start of a projection, unless that is done. */
+  /** Stores the record of a projection's start, unless it is stored already. */
   register(key: StateKey): Promise<void> {
     return this.#storing.run(key, async () => {
-      const start = this.#unstored.get(key)
+      const start = this.#unrecorded.get(key)
       await start?.store()
-      if (this.#unstored.get(key) === start) this.#unstored.delete(key)
+      if (this.#unrecorded.get(key) === start) this.#unrecorded.delete(key)
     })
   }
 
   /** Tries to record every start. Returns the first failure. */
   async #registerAll(): Promise<PromiseRejectedResult | undefined> {
-    const tries = [...this.#unstored.keys()].map((key) => this.register(key))
+    const tries = [...this.#unrecorded.keys()].map((key) => this.register(key))
     return (await Promise.allSettled(tries)).find((one) => one.status === 'rejected')
   }
 
@@ -208,7 +208,7 @@ export class ProjectionRegistry {
           this.#isRunning(key) ||
           (model.hidden !== undefined && (await this.#state.get('snapshot', key)) !== undefined)
         if (erased.length > 0 && !(await isNeeded())) {
-          await this.records.erase(key, record, widenedPast(model.filters, erased))
+          await this.records.erase(key, record, widenFilters(model.filters, erased))
           continue
         }
         terms.keep(`the projection '${name}'`, erased)
@@ -271,12 +271,12 @@ export class ProjectionRegistry {
       this.#warn(rule, name, why)
     }
     // Without a record, nothing would show after a crash that a projection lacks events.
-    for (const { name, filters } of [...this.#unstored.values()])
+    for (const { name, filters } of [...this.#unrecorded.values()])
       await spareAll(name, filters, 'its start cannot be recorded')
     for (const projection of this.#running) {
       const { key, filters, hasBegun } = projection
       const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
-      // An earlier writer may have ended before it could store the record.
+      // The process that was the writer when this projection started may have ended before storing the record.
       if (key !== undefined && hasBegun && !isRecorded && !records.has(hashedKeyOf(key))) {
         const name = key.split('\0')[2] ?? ''
         await spareAll(
@@ -285,8 +285,8 @@ export class ProjectionRegistry {
           'its start was not recorded: close it, and call project() again',
         )
       }
-      // The next loop handles recorded projections. But a record tracks only one instance, and another with the same
-      // key may lag.
+      // The next loop handles recorded projections. But a record tracks only one instance, so if several run under the
+      // same key, each is checked here.
       if (
         isRecorded &&
         ![...this.#running].some((other) => other !== projection && other.key === key)
@@ -313,7 +313,8 @@ export class ProjectionRegistry {
       if (lacking !== undefined)
         outcomes.set(key, await this.#catchUpAndSave(key, lacking.position))
     }
-    // All are checked again, because a deletion may have outdated one state while the rule waited for another.
+    // Every record is checked again, because a deletion may have outdated one projection's state while the rule was
+    // waiting for another projection.
     for (const [key, record] of [...records]) {
       const lacking = this.#isAbandoned(key, record) ? undefined : await lackingIn(key)
       if (lacking === undefined) continue
@@ -325,7 +326,8 @@ export class ProjectionRegistry {
 
   /** Returns the position up to which a rule can rely on a projection's saved state. */
   async #savedUpTo(key: StateKey, { position, hidden }: ProjectionRecord): Promise<number> {
-    // A state with expired events cannot be rebuilt, so sparing the others would not help.
+    // A state that includes expired events cannot be rebuilt even if it is outdated, so sparing its remaining events
+    // would not help.
     if (position < 0 || hidden !== undefined) return position
     const head = await validHead({ session: this.#session, state: this.#state }, key)
     return Math.min(position, head?.version ?? -1)
@@ -441,7 +443,10 @@ export class ProjectionRegistry {
   }
 }
 
-/** Whether filters overlap. Those with different tags or values do not count, because one fold often serves many tenants. */
+/**
+ * Whether two lists of filters overlap. Filters with different tags or values do not count, because one fold often
+ * serves many tenants.
+ */
 function areSimilar(ones: readonly CheckedFilter[], others: readonly CheckedFilter[]): boolean {
   const restOf = ({ entity: _, fact: __, scope: ___, ...rest }: CheckedFilter) => rest
   return ones.some((one) =>

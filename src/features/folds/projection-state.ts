@@ -19,7 +19,7 @@ import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state
 import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
-import { explained, unreadableRecord } from '../snapshots/unreadable.js'
+import { explainUnreadable, unreadableRecord } from '../snapshots/unreadable.js'
 import type { ProjectionReply, ProjectionRequest } from './calls.js'
 import {
   BEGIN_PROJECTION,
@@ -37,7 +37,7 @@ import { assertSavable } from './invariants.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
 import { DONE, encodeOutcome, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
-import { newer, snapshotsOf, warnOfMismatch } from './snapshots.js'
+import { findSnapshots, newer, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
 export const titleOf = ({ name }: Pick<Fold<unknown>, 'name'>): string =>
@@ -49,7 +49,7 @@ const MIN_SAVE_INTERVAL_MS = 60_000
 const COOLDOWN_FACTOR = 100
 /** The largest state that is saved. */
 const MAX_BYTES = 512 << 20
-/** A projection has its own warnings of expired events. */
+/** Suppresses a load's warnings about expired events, because a projection issues its own. */
 const QUIET = { isQuiet: true }
 const HAS_PLAINTEXT =
   'its state has decrypted payloads, and one erasure would destroy it: set decrypt: false on its fold'
@@ -74,10 +74,13 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   /** Resolves to the saved state that the projection starts from, if there is one. */
   readonly begun: Promise<StateAtOffset<S> | undefined>
   #hasBegun = false
-  /** During a rebuild, the count of skipped events is not that of the running state. */
+  /**
+   * Nothing is saved while this is set, because a rebuild resets the count of skipped events, which then says nothing
+   * about the running state.
+   */
   #isRebuilding = false
   /** Whether the start must be repeated, because another process may have saved a newer state during it. */
-  #isOvertaken = false
+  #mustRepeatStart = false
   /** False for a read-only store or token, and once the state may lack events. */
   #maySave: boolean
   readonly #context: StoreContext
@@ -85,7 +88,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   readonly #input: MatchInput<E>
   readonly #projection: ProjectionProgress<S>
   readonly #end: (error?: unknown) => void
-  /** Ends its registration with the writer. */
+  /** Aborting this ends the projection's registration with the writer. */
   #running = new AbortController()
   #heartbeat: Task | undefined
   /** The number of events applied since the last save. */
@@ -149,7 +152,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   /** Continues under the key of an earlier run whose filters had another order. */
   async #findKey(): Promise<void> {
     await this.#input.findProjection(this.fold, true).catch((error: unknown) => {
-      // The start reports that, unless it accepts a partial state.
+      // `#begin()` reports the missing history later, unless the caller accepts a partial state.
       if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
     })
     const [key, before] = [this.#input.stateKey(this.fold), this.#running]
@@ -202,8 +205,9 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Rebuilds the state, unless it already reflects a deletion epoch. A compaction must neither stop a projection nor
-   * cost it its expired events, so in those cases this warns and returns undefined.
+   * Rebuilds the state without deleted events, unless it already reflects the deletion epoch `epoch`. A compaction must
+   * not stop a projection or make it lose expired events, so if the rebuild fails or may be incomplete, this warns and
+   * returns undefined.
    */
   async #withoutDeleted(epoch: number, signal: AbortSignal): Promise<StateAtOffset<S> | undefined> {
     if (this.#deletionEpoch >= epoch) return undefined
@@ -288,7 +292,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
    */
   async #catchUpForExpiry(position: number): Promise<void> {
     if (this.#hasBegun) await this.#projection.reach(position)
-    else this.#isOvertaken = true
+    else this.#mustRepeatStart = true
   }
 
   /** Stops saving a state that may lack events, so that it cannot replace the complete state of another node. */
@@ -305,11 +309,11 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     refuseInvalidFilters(this.#context.session, this.filters)
     if (this.key !== undefined) await this.#findKey()
     const { key } = this
-    const read = () => snapshotsOf(this.#context, this.#fold, this.#input, {})
+    const read = () => findSnapshots(this.#context, this.#fold, this.#input, {})
     let snapshot: StateAtOffset<S> | undefined
     let seen = -1
     do {
-      this.#isOvertaken = false
+      this.#mustRepeatStart = false
       const [plain, encrypted] = await read()
       snapshot = newer([plain, encrypted])
       // Only the plain state counts for retention, because an erasure can destroy the encrypted one.
@@ -328,9 +332,9 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       })
       if (savedSince === undefined) continue
       seen = savedSince
-      this.#isOvertaken = true
+      this.#mustRepeatStart = true
       this.#context.recentStates.delete(key)
-    } while (this.#isOvertaken)
+    } while (this.#mustRepeatStart)
     if (key === undefined && !partial && this.#context.session.native.hasExpired)
       await warnOfOmitted(this.#context, this.#fold, this.#input, -1)
     if (key !== undefined && this.#maySave) this.#startHeartbeat(key)
@@ -339,14 +343,14 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Rejects if another runtime has saved the only record of expired events. That holds even for a partial start, which
-   * would replace it.
+   * Rejects if the only record of expired events is a state in another runtime's format. Even a partial start is
+   * rejected, because its saves would replace that state.
    */
   async #refuseUnreadable(key: StateKey): Promise<void> {
     const unreadable = await unreadableRecord(this.#context, key)
     if (unreadable === undefined) return
     await this.#context.writer.call(REFUSE_LOST_STATE, { key, hasState: false }).catch((error) => {
-      throw explained(error, unreadable)
+      throw explainUnreadable(error, unreadable)
     })
   }
 
@@ -390,8 +394,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Advances to the current deletion epoch. If the deletions since affect events that the projection may have read, that
-   * takes a rebuild, for which the compaction does not wait.
+   * Advances the state to the current deletion epoch. If the new deletions affect events that the projection may have
+   * read, this starts a rebuild. The compaction does not wait for the rebuild.
    */
   async #renew(): Promise<void> {
     const { session } = this.#context
@@ -405,7 +409,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
         .catch(() => {})
   }
 
-  /** Whether deletions since an epoch affect events up to a position, which the projection has read at any time since. */
+  /**
+   * Whether deletions since the epoch `forgettings` affect the events up to the position `version`. Deletions that were
+   * undone count too, because the projection may have read the log while they were in force.
+   */
   #isOutdated(forgettings: number, version: number): Promise<boolean> {
     const origin = { forgettings, version, filters: this.filters }
     return isOutdated(this.#context.session, origin, undefined, true)

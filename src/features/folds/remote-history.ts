@@ -28,7 +28,10 @@ export interface HistoryRequest {
   asOf?: number
   /** The idempotency key of a command. */
   idempotencyKey?: Uint8Array
-  /** Set if the command would rather queue for the shared lock than load, should its input be contended. */
+  /**
+   * If this is set and the input is contended, the server answers `CONTENDED` instead of loading, so that the command
+   * can queue for the shared lock first.
+   */
   yields?: true
 }
 

@@ -1,12 +1,13 @@
-// A program may keep a reference to a state that `apply` changes in place. A saved state or a rebuild replaces that
-// state, so the reference stops following the log. This file detects its use, at no cost to the current state.
+// If `apply` changes the state in place, a program may keep a reference to it. Loading a saved state or rebuilding
+// replaces that object, so the reference gets no more events. This file warns if the program still uses the former
+// state. Access to the current state is not slowed down.
 import { contentsOf, isMapOrSet, isObject, isSameContents } from '../../base/contents.js'
 import { sharedObjectsOf } from '../../base/shared-objects.js'
 import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 
 /** An object with more fields is a dictionary, whose values are not worth watching one by one. */
 const MAX_FIELDS = 100
-/** For how many batches of events the substitutes are compared. */
+/** After a replacement, `#substitutes` are checked for changes during this many batches of events. */
 const MAX_COMPARISONS = 20
 
 const isCollection = (value: unknown): value is object =>
@@ -16,12 +17,15 @@ const isCollection = (value: unknown): value is object =>
 export class ReplacedStates {
   readonly #fold: object
   readonly #title: string
-  /** Whether `apply` has always returned the state that it was given, so that a program could keep a reference to it. */
+  /**
+   * Whether `apply` has always returned the state that it was given, so that a program could keep a reference to it.
+   */
   #isChangedInPlace = true
   #appliedEvents = 0
   /**
-   * The objects that have taken the place of those which `initial()` always returns. The latter may be constants, so
-   * they are left alone. If `apply` changes a substitute, it was meant to change the program's own object.
+   * The parts of the new state that replace objects which the program owns, and which every call of `initial()`
+   * returns. The program's objects may be constants, so they are not instrumented. If `apply` changes a substitute, the
+   * program expected its own object to change.
    */
   #substitutes: object[] = []
   #comparisonsLeft = 0
@@ -31,7 +35,10 @@ export class ReplacedStates {
     this.#title = title
   }
 
-  /** A request may still be using the former state, which is harmless until that lacks an event that the next one has. */
+  /**
+   * Starts to watch a state that has been replaced. A request in progress may still read it, which is harmless, so a
+   * read causes a warning only once the former state lacks an event that the new state has.
+   */
   add(former: unknown, next: unknown, lacksEvents: boolean): void {
     if (!this.#isChangedInPlace || !isObject(former) || !isObject(next) || former === next) return
     const completeUpTo = lacksEvents ? -1 : this.#appliedEvents
@@ -81,7 +88,7 @@ const STILL_USED =
 const OWN_OBJECT =
   "The program's own object, which initial() returns, therefore gets no events. Create the object inside initial() and read the projection's state property, or leave out the fold's name."
 
-/** Sees the use of methods, and of keys that the object lacks. */
+/** Calls `onRead` whenever a lookup reaches the object's prototype, which happens for methods and for missing keys. */
 function watchInherited(object: object, onRead: () => void): void {
   const get = (prototype: object, key: PropertyKey, receiver: unknown): unknown => {
     // Resolving a promise with the state looks for `then`.

@@ -1,14 +1,20 @@
-// A string that was cut from another keeps that one alive. So the cache charges a state for the events that its strings
-// could hold, as well as for itself.
+// Estimates the memory that a cached state keeps alive. In V8, a substring can keep its whole source string in memory,
+// so the cache counts the events that a state's strings may have been cut from, as well as the state itself.
 import { isMapOrSet, isObject } from '../../base/contents.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { EventSizes } from '../../log/recent-states.js'
 import { type Clone, MIN_SLICE } from './cloning.js'
 
-/** A state is charged for this many bytes of events beyond twice its own size. Above that, copying its strings is cheaper. */
+/**
+ * A state may retain this many bytes of events in addition to twice its own size. Above that, its strings are copied,
+ * so that the events can be freed.
+ */
 const TOLERATED_BYTES = 4096
 
-/** Returns the memory that a state can hold. `clone` is a copy of it as it is now, and `sizes` are those of its events. */
+/**
+ * Returns the bytes of memory that a state may retain. `clone` is an up-to-date copy of the state, and `sizes`
+ * describes the events that were applied to it.
+ */
 export function retainedBy(state: unknown, clone: Clone<unknown>, sizes: EventSizes): number {
   const held = sizes.heldBy(clone.slices)
   if (held <= 2 * clone.bytes + TOLERATED_BYTES) return clone.bytes + held
@@ -24,12 +30,12 @@ const detached = (value: unknown): unknown =>
   maySlice(value) ? parseJson(stringifyJson(value)) : value
 
 /**
- * Replaces the strings in a state by equal ones that hold nothing else. Its objects keep their identity. Returns the number
- * of strings that cannot be replaced, as in frozen objects.
+ * Replaces the strings in a state by copies that retain no other string. The state's objects keep their identity.
+ * Returns the number of strings that cannot be replaced, as in frozen objects.
  */
 function detachStrings(value: unknown, seen: Set<object>): number {
   if (maySlice(value)) {
-    // This joins the parts of a concatenation, after which it holds one other string at most.
+    // Measuring a concatenated string makes V8 flatten it, after which it retains at most one other string.
     Buffer.byteLength(value)
     return 1
   }

@@ -13,7 +13,7 @@ import { decodeOutcome, type RequestOutcome, TRY_LATER } from './request-outcome
 export class RunningProjection {
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
-  /** The position in its last reply. */
+  /** The position that the projection reported in its last reply. */
   position = -1
   hasBegun = false
   readonly #call: Call<ProjectionRequest, ProjectionReply>

@@ -20,7 +20,7 @@ import { isNeededElsewhere } from '../snapshots/unreadable.js'
 import type { EncodedState, ProjectionCopy } from './calls.js'
 import type { FoldContext } from './context.js'
 
-/** Saves a state that `load()` or `execute()` computed. */
+/** Saves a state that `load()` or `execute()` computed, unless it is outdated or the stored state is better. */
 export async function saveState(
   context: FoldContext,
   { key, fold, bytes, restsOn, openedAt = 0 }: EncodedState,
@@ -119,7 +119,8 @@ async function saveUnlessAhead(
   if (hasOthers) {
     await context.state.settled()
     const saved = await context.state.get('snapshot', key).catch(() => undefined)
-    // A projection that starts without using the saved state moves the recorded position back.
+    // If the recorded position is behind the saved state, a projection has started without using that state, as after a
+    // rollback.
     const hasStartedAfter = ({ version }: SavedHead) => (model?.position ?? version) < version
     if (await isKept(context, saved, keepsStored(context, key, copy.head, hasStartedAfter))) return
   }

@@ -1,6 +1,6 @@
-// Detects different folds that have the same name and source text, such as closures of one function or instances of
-// one class. An inline fold is a new object in every call too, so a second object proves nothing. What does is a saved
-// state that differs from a replay.
+// Detects different folds that have the same name and source text, such as closures of one function or instances of one
+// class. A second object with the same name proves nothing, because an inline fold is a new object in every call. The
+// proof is a saved state that differs from a replay of its events.
 import { isDeepStrictEqual } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -20,7 +20,7 @@ import { applyRead } from './fold.js'
 import { initialOf } from './initial.js'
 import type { FoldInput } from './input.js'
 
-/** The comparison is given up after this many inconclusive attempts. */
+/** No more replays are tried after this many were inconclusive. */
 const MAX_ATTEMPTS = 10
 
 type Saved = Pick<SavedState, 'state' | 'version' | 'forgettings' | 'madeBy'> &
@@ -31,11 +31,17 @@ interface Comparison {
   running?: { readonly context: StoreContext; readonly done: Promise<void> } | undefined
 }
 
-/** Either fold may be the one that gets the other's state, so a name's first object has a comparison of its own. */
+/**
+ * Each name has two comparisons: one for its first fold object, and one for all later objects. Either side may be the
+ * one that loads the other's state.
+ */
 const comparisons = perProcess(() => new WeakMap<NameInUse, readonly [Comparison, Comparison]>())
 const ambiguousNames = perProcess(() => new WeakSet<NameInUse>())
 
-/** Whether a saved state must not be used, because different folds have its name and another object has made it. */
+/**
+ * Whether a saved state must not be used, because different folds share its name and another fold object made it. This
+ * may replay the state's events to find out.
+ */
 export async function mayBeOfOtherFold<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
@@ -68,7 +74,10 @@ export async function mayBeOfOtherFold<S, E extends EventType>(
   return ambiguousNames.has(name)
 }
 
-/** Compares a saved state with the result of its events. Returns undefined if a correct one could differ. */
+/**
+ * Whether a saved state equals a replay of its events. Returns undefined if the result proves nothing, for example
+ * because a correct state could differ.
+ */
 async function equalsReplay<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
@@ -95,7 +104,7 @@ async function equalsReplay<S, E extends EventType>(
     hasPlaintext,
     ...(filters && { filters }),
   })
-  // Different folds agree on events that neither of them counts.
+  // Equality proves nothing if the state is still the initial one, because both folds may have ignored all events.
   if (isDeepStrictEqual(copyOf(replay.state), copyOf(state)))
     return isDeepStrictEqual(copyOf(state), copyOf(fold.initial())) ? undefined : true
   // Events may have been deleted, expired or erased during the replay.
@@ -107,7 +116,7 @@ async function equalsReplay<S, E extends EventType>(
   return isDisturbed ? undefined : false
 }
 
-/** Both states are compared as a snapshot would have them. */
+/** Serialises and deserialises a state, so that the comparison ignores what a snapshot would not preserve. */
 const copyOf = (state: unknown): unknown => deserialize(serialize(state))
 
 /** Whether none of an input's events has expired or was lost. */
@@ -121,7 +130,10 @@ async function isComplete<E extends EventType>(
   return !mayHaveExpired && (await lossAmong(session, filters, {})) === undefined
 }
 
-/** Whether the program has saved a state for the fold. It stays under its version when later ones build on it. */
+/**
+ * Whether the program has saved a snapshot under the fold's name. Such a snapshot is also stored under its version, so
+ * it is found even after the fold has saved newer states.
+ */
 async function isCorrected<S, E extends EventType>(
   { state, isLimited }: StoreContext,
   { name = '' }: Fold<S, E>,

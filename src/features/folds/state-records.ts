@@ -45,7 +45,9 @@ export interface StateRecord {
   readonly name: string
   /** When the state was last used, in milliseconds since 1970. For a running projection it may be up to a day old. */
   readonly usedAt: number
-  /** Set for a projection (`model` is its stored name). Other states are only a cache, and may be removed at any time. */
+  /**
+   * Set for a projection (`model` is its stored name). Other states are only a cache, and may be removed at any time.
+   */
   readonly model?: ProjectionRecord
   /**
    * Set in a record under a hashed key, which remains when a projection's state is removed to erase terms of its
@@ -100,7 +102,10 @@ export class StateRecords {
     return bytes && (decodeRecord(bytes) as StateRecord)
   }
 
-  /** Returns the key of the projection that was used last with the same fold, and the same filters in another order. */
+  /**
+   * Returns the key of the most recently used projection that has the same fold, and the same filters in another order.
+   * Returns undefined if `key` itself belongs to a projection.
+   */
   async otherKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
     const records = await (isReadOnly ? this.#readAll() : this.#load().catch(() => this.#readAll()))
     if (records.get(key)?.model !== undefined) return undefined

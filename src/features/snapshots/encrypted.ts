@@ -19,7 +19,7 @@ export type SnapshotSource = Pick<StoreContext, 'session' | 'state' | 'isLimited
 export const isEncryptedSnapshot = (name: string): boolean =>
   entityOfState(name) !== undefined && isEncryptedKey(name as StateKey)
 
-/** Returns the header of an entity's snapshot, or undefined if there is none or a deletion has outdated it. */
+/** Returns the head of a saved state, or undefined if there is none or a deletion has outdated it. */
 export async function validHead(
   { session, state }: SnapshotSource,
   key: StateKey,

@@ -32,7 +32,10 @@ export async function newestExpired(
   }
 }
 
-/** Advances from the version of an entity's newest visible event to that of the expired events after it, if there are any. */
+/**
+ * Given the version of an entity's newest visible event, returns the version of the newest expired event after it.
+ * Returns `version` itself if there is none.
+ */
 export async function skipExpired(
   session: Session,
   entity: string,

@@ -18,7 +18,7 @@ import { isOutdated } from './outdated.js'
 /** One name, tag or value of a filter, expressed as a filter that matches only on it. */
 type Term = CheckedFilter
 
-/** Is called with each term, and returns whether to replace it. */
+/** Returns whether a term is to be replaced by a placeholder. */
 type Visit = (term: Term) => boolean
 
 /** The placeholder for an erased name, tag or value. */
@@ -86,7 +86,7 @@ export function withoutTerms(
  * deleted events had, so an erased term may be one that no event has had yet. The whole condition on the id, payload or
  * metadata is therefore dropped.
  */
-export function widenedPast(
+export function widenFilters(
   filters: readonly CheckedFilter[],
   terms: readonly Term[],
 ): readonly CheckedFilter[] {
@@ -123,7 +123,7 @@ interface ErasureRecord {
 
 const PROGRESS = 'erasedTerms'
 
-/** Looks up terms for one compaction. */
+/** Decides, for one compaction, which terms of stored filters must be erased. */
 export class FilterTerms {
   readonly #session: Session
   readonly #state: StateLog
@@ -178,8 +178,8 @@ export class FilterTerms {
     const value = encodeRecord({ epoch, kept: [...this.#kept].sort() } satisfies ErasureRecord)
     if (Buffer.compare(value, encodeRecord(this.#before)) === 0) return
     const hasErased = this.#before.kept.some((key) => !this.#kept.has(key))
-    // Without this record the next compaction merely treats more terms as erased, so a full disk need not fail this
-    // one.
+    // A failure is ignored, so that a full disk does not fail this compaction. Without the record, the next compaction
+    // merely treats more terms as erased.
     await this.#state
       .set('node', PROGRESS, value, -1, undefined, hasErased ? [removalNote()] : [])
       .catch(() => {})

@@ -1,5 +1,5 @@
 // Decides whether a new saved state replaces the stored one. Folds, projections and programs save in any order, from
-// any process, and with any revision, and all of them ask here.
+// any process, and with any revision, and every such save goes through this check.
 import { warn } from '../../base/warnings.js'
 import { readVersion } from '../../log/read/single-events.js'
 import { CORRECTION, decodeCorrection } from '../../log/state/corrections.js'
@@ -10,8 +10,9 @@ import { newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 
 /**
- * Returns the test for whether the stored state stays in place of `next`. `hasStartedAfter` says whether the code that
- * saves was started after the stored state was saved, which distinguishes a rollback from a rolling deployment.
+ * Returns a function that says whether to keep the stored state and drop `next`. `hasStartedAfter` says whether the
+ * saving program was started after the stored state was saved, which distinguishes a rollback from a rolling
+ * deployment.
  */
 export function keepsStored(
   context: SnapshotSource,
@@ -25,12 +26,14 @@ export function keepsStored(
   async function hasMoreEvents({ version, facts }: SavedHead): Promise<boolean> {
     if (version <= next.version) return false
     if (entity === undefined || facts === undefined) return true
-    // Its version may be that of a deleted event with another fact.
+    // The stored state's version may be that of a deleted event whose fact the fold ignores, so check that the entity
+    // really has a later event than `next`.
     if ((await readVersion(session, entity)) > next.version) return true
     return (await newestExpired(session, entity, next.version)) >= 0
   }
 
-  // After a rollback, a higher revision has to give way, or rules would rely on a state that no running code can load.
+  // After a rollback, a state of a higher revision must be replaced, or retention rules would rely on a state that no
+  // running code can load.
   async function isNeededRevision(stored: SavedHead): Promise<boolean> {
     if (stored.revision <= next.revision || next.madeBy === 'program') return false
     if (!hasStartedAfter(stored)) return true

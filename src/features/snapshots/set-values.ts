@@ -15,7 +15,7 @@ export async function setValues(
   { isRepeated }: Call,
 ): Promise<void> {
   const { state, snapshotLocks } = context
-  // The other kinds have calls of their own, with their permissions.
+  // The other kinds of value have their own calls, which check the permissions that those kinds need.
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is reserved for values that only the writer sets')
   }
@@ -33,7 +33,9 @@ export async function setValues(
 const isNewestSnapshot = ({ kind, name }: NewValue): boolean =>
   kind === 'snapshot' && isKeyOfNewest(name)
 
-/** Drops snapshots that are older than the stored one, which another client may have saved after this client checked. */
+/**
+ * Drops snapshots that are older than the stored one, which another client may have saved after this client checked.
+ */
 async function withoutOlderSnapshots(context: WriterContext, values: readonly NewValue[]) {
   const [kept, fencingTokens] = [[] as NewValue[], [] as FencingToken[]]
   for (const { kind, name, value, restsOn } of values) {

@@ -1,4 +1,5 @@
-// Measures a snapshot before it is serialised, because V8's serialiser cannot be stopped, and writes a string again for each use.
+// Estimates the size of a snapshot before it is serialised. V8's serialiser has no size limit, and writes a string
+// again for each reference to it, so a small object could take a huge amount of memory.
 import { isAnyArrayBuffer, isMap, isProxy, isSet } from 'node:util/types'
 
 /** An array that is indexed by ids may have billions of holes, each of which `forEach()` would visit. */

@@ -1,5 +1,6 @@
-// Handles saved states that another runtime has serialised. One that is only a cache is rebuilt. One that may be the
-// only record of expired events stays, and the calls that need it name its runtime.
+// Handles saved states that another JavaScript runtime has serialised in a format that this one cannot read. A state
+// that is only a cache is rebuilt. A state that may be the only record of expired events is kept, and calls that need
+// it reject with an error that names the runtime.
 
 import { stateUnreadable, type TetralogError } from '../../base/errors.js'
 import { isFirstWarning, warn } from '../../base/warnings.js'
@@ -66,8 +67,11 @@ export async function unreadableRecord(
   return unreadableState(key, value)
 }
 
-/** Replaces an ERR_HISTORY_HIDDEN by one that names the runtime which can read the state, if that is its cause. */
-export function explained(
+/**
+ * If an unreadable state has caused an ERR_HISTORY_HIDDEN, returns an error that names the runtime which can read that
+ * state. Otherwise returns the error unchanged.
+ */
+export function explainUnreadable(
   hidden: TetralogError,
   state: UnreadableState | undefined,
 ): TetralogError {

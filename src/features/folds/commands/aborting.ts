@@ -1,5 +1,6 @@
-// What a command's signal does once its append is queued. An append that is not sent yet is withdrawn, and the command
-// rejects with the signal's reason, which always means that nothing is stored. A sent append gets one more second.
+// Handles the abort of a command whose append is already queued. An append that has not been sent is withdrawn, and the
+// command rejects with the signal's reason, which always means that nothing was stored. For an append that has been
+// sent, the command waits one more second for the result.
 import { ABORT_GRACE_MS, commandAborted } from '../../../base/command-aborted.js'
 import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { systemTime, type Timer } from '../../../base/loop/time.js'
@@ -25,7 +26,7 @@ export async function withDelayedAbort<T>(
   }
 }
 
-/** Settles like the outcome of an append, unless its signal ends the wait. */
+/** Settles like `outcome`, unless the command is aborted and its append is withdrawn or exceeds the grace period. */
 export function withAbortGrace<S, T>(append: DecisionAppend<S>, outcome: Promise<T>): Promise<T> {
   const { signal } = append
   if (signal === undefined) return outcome

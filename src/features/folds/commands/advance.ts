@@ -13,10 +13,10 @@ import type { Basis } from './basis.js'
 import { PendingEvent } from './pending-events.js'
 import type { CommandRequest } from './request.js'
 
-/** After a fold has needed the stored form of an event, this many appends with that fact are not applied in advance. */
+/** How many appends with a fact are not applied in advance, after a fold has failed on such a pending event. */
 const SKIPPED_APPENDS = 1000
 
-/** For each fold and fact, the appends that are still to be skipped. Each failure to advance costs a load. */
+/** For each fold and fact, how many more appends are not applied in advance. Each failed attempt costs a load. */
 const skipped = perProcess(() => new WeakMap<object, Map<string, number>>())
 
 function skipNext(fold: object, { fact }: { readonly fact: string }): void {
@@ -32,28 +32,30 @@ function isSkipped(fold: object, events: readonly PendingEvent[]): boolean {
 
 export interface Advance<S> {
   readonly events: readonly PendingEvent[]
-  /** The caller's copy of the state after them. */
+  /** The caller's copy of the state after these events. */
   readonly clone: Clone<S>
   /** Another copy, if that state is to be saved. */
   readonly snapshot: RecentState<S> | undefined
 }
 
-/** Applies packed events to the fold's own state. Returns undefined if only the stored events will do. */
+/**
+ * Applies packed events to the fold's own state. Returns undefined if they cannot be applied before they are stored.
+ */
 export function advance<S>(
   { context, fold, input }: CommandRequest<S>,
   { own, offset }: Basis<S>,
   packed: Buffer,
 ): Advance<S> | undefined {
-  if (own === undefined || own.isPrivate) return undefined
+  if (own === undefined || own.isUncacheable) return undefined
   const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session)
   if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
-  // An entity on which commands queue is worth keeping.
+  // Commands are queuing for this entity, so its state is worth caching.
   own.admit()
   const needed = neededOf(input, events)
   const applied = applyPending(fold, own.entry.state, needed)
   for (const event of needed) own.entry.sizes.add(PendingEvent.contentBytes(event))
   const clone = applied && own.copyChanged(applied.state, needed.length)
-  if (clone === undefined) own.spoil()
+  if (clone === undefined) own.discard()
   return clone && { events, clone, snapshot: own.snapshotIfDue() }
 }
 
@@ -73,14 +75,15 @@ function applyPending<S>(
       // If the stored event fails too, its command reports that.
       hasThrown = true
     }
-    if (hasThrown || PendingEvent.isMissed(event)) return void skipNext(fold, event)
+    if (hasThrown || PendingEvent.needsStoredEvent(event)) return void skipNext(fold, event)
   }
   return { state }
 }
 
 /**
- * Whether events are stored as they were applied. Their versions differ if the entity's newest events were deleted, and
- * their payloads if a server's schema has changed them. `sent` has what a server sent with the receipt.
+ * Whether the stored events equal those that were applied in advance. The versions differ if the entity's newest events
+ * were deleted, and the payloads differ if a server's schema has changed them. `sent` has the events that a server sent
+ * with the receipt.
  */
 export function isStoredAsApplied<S>(
   request: CommandRequest<S>,

@@ -1,7 +1,8 @@
-// One decision of a command.
+// One attempt of a command: a call of `decide`, and the append that results from it.
 //
-// A `decide` that returns a promise neither leads followers nor counts as one. All reads of the store are asynchronous, so
-// a decision that stands has seen every event that its state has, in whatever it has read.
+// A command whose `decide` returns a promise cannot have followers, and cannot be a follower. Such a `decide` may read
+// the store, and would not find the pending events that its state includes. A synchronous `decide` is safe, because all
+// reads of the store are asynchronous.
 import { isAsyncFunction } from 'node:util/types'
 import { unlessAborted } from '../../../base/loop/abort.js'
 import { isThenable } from '../../../base/thenable.js'
@@ -11,14 +12,14 @@ import { eventsOfDecision } from './decision.js'
 import { DecisionAppend } from './decision-append.js'
 import type { CommandRequest } from './request.js'
 
-/** A command, as its attempts see it. */
+/** The parts of a command that an attempt needs. */
 export interface Decider<S> extends CommandRequest<S> {
   callDecide(basis: Basis<S>, isFollower: boolean): unknown
-  /** Throws if a connected store has found another log on its server since the call. */
+  /** Throws if the server's log has been replaced, as by a restore, since the command was called. */
   readonly refuseOtherLog: () => void
 }
 
-/** Any other function shows only when it is called whether it returns a promise. */
+/** Whether `decide` is declared `async`. Other functions may return a promise too, but only calling them shows that. */
 export const isKnownAsync = (decide: unknown): boolean => isAsyncFunction(decide)
 
 /** One call of `decide`. It results in an append, a failure, or neither if there is nothing to append. */
@@ -54,14 +55,18 @@ export class CommandAttempt<S> {
         this.promise = decision
         if (this.isDiscarded) decision.then(undefined, () => {})
       }
-      // `decide` may change its copy, and the own state may have moved on by the time that the command ends.
+      // The caller gets a fresh copy, because `decide` may have changed its copy. It is made here, because followers
+      // may apply more events to the fold's own state before this command ends.
       if (this.append === undefined && basis.own) this.state = basis.own.copy()
     } catch (error) {
       this.failure = { error }
     }
   }
 
-  /** Whether a follower has returned a promise. What its `decide` reads would lack the pending events. */
+  /**
+   * Whether the decision is ignored, because a follower's `decide` returned a promise. Its reads of the store would
+   * lack the pending events.
+   */
   get isDiscarded(): boolean {
     return this.promise !== undefined && this.previous !== undefined
   }

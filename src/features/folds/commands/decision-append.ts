@@ -12,7 +12,10 @@ import { type CommandRequest, guardsDeletions } from './request.js'
 
 const tokens = perProcess((): { last?: number } => ({}))
 
-/** Returns a number by which an append can name the one before it. */
+/**
+ * Returns a token for an append's guard. The next append of the turn names this token, and fails unless the append with
+ * the token has succeeded.
+ */
 function nextToken(): number {
   tokens.last = (tokens.last ?? randomInt(0, 2 ** 47) * 32) + 1
   return tokens.last
@@ -67,7 +70,10 @@ export class DecisionAppend<S> implements CommandAppend {
     if (previous) previous.isLast = false
   }
 
-  /** Applies its events now, for the sake of a follower. Returns undefined if only the stored events will do. */
+  /**
+   * Applies the events before they are stored, so that a follower can decide. Returns undefined if that is not
+   * possible.
+   */
   applyInAdvance(): Advance<S> | undefined {
     this.advance = this.packed && advance(this.request, this.basis, this.packed)
     return this.advance
@@ -81,7 +87,10 @@ export class DecisionAppend<S> implements CommandAppend {
     return this.#isStoredAsApplied
   }
 
-  /** Returns the stored events if they came with the receipt, or can be read at once. A query gets only its own. */
+  /**
+   * Returns the stored events if they came with the receipt, or can be read synchronously. For a query, only the events
+   * that match its filters are returned.
+   */
   storedEvents({ position: first, lastPosition: last }: Receipt): RecordedEvent[] | undefined {
     const { context, input } = this.request
     if (this.readBack !== undefined)
@@ -106,7 +115,7 @@ function guardOf<S>(
   // A speculative append always has a guard, so that a writer of an earlier release refuses it.
   if (!guardsDeletions(context) && !isGuess && token === UNSET && follows === UNSET)
     return undefined
-  // An expiry matters only if it may have come before the call, and a current state has seen those.
+  // Only expiries from before the call matter. A state that was read from an up-to-date store already reflects those.
   const mayBeStale = isGuess || !hasCaughtUp
   return {
     deletionEpoch: context.isLimited ? UNSET : stamp.deletionEpoch,

@@ -1,6 +1,7 @@
-// Lets the commands that wait for an entity share one sync. Once the holder of the turn, the leader, has queued its append,
-// it runs the waiting commands, its followers, in one synchronous loop. Each decides on the events of those before it,
-// and its append fails unless the previous one succeeds. A follower whose decision does not stand queues again.
+// Lets the commands that wait for an entity share one sync. Once the leader, which holds the turn, has queued its
+// append, it runs the waiting commands as its followers, in one synchronous loop. Each follower decides on a state that
+// includes the pending events of the commands before it, and its append fails unless the previous append succeeds. A
+// follower whose basis turns out to be wrong queues again.
 import { now } from '../../../base/platform.js'
 import type { LockRequest, Turn } from '../../../log/decision-locks.js'
 import type { CommandAttempt } from './attempt.js'
@@ -8,15 +9,18 @@ import { type Basis, basisOf } from './basis.js'
 import type { DecisionAppend } from './decision-append.js'
 import type { CommandRequest } from './request.js'
 
-/** The most commands in a turn, and the time after which no further one begins. */
+/** A turn takes at most this many commands, and starts no more followers after this many milliseconds. */
 const MAX_COMMANDS = 128
 const MAX_MS = 4
 
-/** A command, as the other commands on its input see it. */
+/** The parts of a waiting command that a leader needs in order to run it as a follower. */
 export interface QueuedCommand<S> extends LockRequest, CommandRequest<S> {
   /** Whether its node has to catch up with the journal first. */
   readonly mustCatchUp: boolean
-  /** Whether it can decide on pending events. Neither this nor the methods may throw, because the leader's append is already queued. */
+  /**
+   * Whether the command can decide on pending events. Neither this getter nor the methods below may throw, because the
+   * leader's append is already queued.
+   */
   readonly mayFollow: boolean
   /** Decides on pending events, and queues the append. */
   follow(basis: Basis<S>, previous: DecisionAppend<S>, turn: Turn): CommandAttempt<S>
@@ -24,21 +28,24 @@ export interface QueuedCommand<S> extends LockRequest, CommandRequest<S> {
   inContext<T>(step: () => T): T
 }
 
-/** Only commands with a ticket below `horizon` may follow. They were called before the leader read its state. */
+/**
+ * Runs the waiting commands as followers. Only those with a ticket below `ticketLimit` may follow: they were called
+ * before the leader read its state, so that state is recent enough for them.
+ */
 export function runFollowers<S>(
   leader: QueuedCommand<S>,
   first: DecisionAppend<S>,
   turn: Turn,
-  horizon: number,
+  ticketLimit: number,
 ): void {
   const until = now() + MAX_MS
-  let author = leader
+  let lastCommand = leader
   let last = first
   for (let count = 1; count < MAX_COMMANDS && now() < until; count++) {
     const next = turn.next as QueuedCommand<S> | undefined
-    if (next?.fold !== leader.fold || next.ticket >= horizon) return
+    if (next?.fold !== leader.fold || next.ticket >= ticketLimit) return
     if ((next.mustCatchUp && !leader.mustCatchUp) || !next.mayFollow) return
-    const advance = last.advance ?? author.inContext(() => last.applyInAdvance())
+    const advance = last.advance ?? lastCommand.inContext(() => last.applyInAdvance())
     const { own, offset } = last.basis
     // `apply` may have aborted the next command.
     if (advance === undefined || own === undefined || turn.next !== next) return
@@ -47,7 +54,7 @@ export function runFollowers<S>(
     const attempt = next.inContext(() => next.follow(basis, last, turn))
     if (attempt.isDiscarded) return
     if (attempt.append === undefined) continue
-    author = next
+    lastCommand = next
     last = attempt.append
   }
 }

@@ -1,5 +1,5 @@
-// Finds the state after a command's append. The append's success has proved its basis, including any events that were
-// pending, so only the append's own events remain to be applied.
+// Computes the state after a command's append. The append has succeeded, so its basis was right, including any events
+// that were pending. Only the append's own events remain to be applied.
 
 import { afterAppend, hasCode } from '../../../base/errors.js'
 import { originalReceipt } from '../../../log/append/idempotency.js'
@@ -70,7 +70,10 @@ function outcomeAfter<S>(
   return applied(append, receipt, state, needed.length)
 }
 
-/** The events were applied before they were stored, which is of use only if they are stored as they were applied. */
+/**
+ * Returns the outcome of an append whose events were applied in advance. If the stored events differ from them, the
+ * state is loaded instead.
+ */
 function afterAdvance<S>(
   { request, basis: { own }, isLast }: DecisionAppend<S>,
   { clone, snapshot }: Advance<S>,
@@ -87,7 +90,7 @@ const isRedacted = ({ redacted }: RecordedEvent): boolean => redacted
 
 const stateBefore = <S>({ basis }: DecisionAppend<S>): S => (basis.own?.entry ?? basis).state
 
-/** Applies an append's events through a cursor. `known` has them if they need not be read. */
+/** Applies an append's events through a cursor. If they are passed as `known`, they are not read from the store. */
 async function readAndApply<S>(
   append: DecisionAppend<S>,
   receipt: Receipt,
@@ -109,7 +112,7 @@ async function readAndApply<S>(
   const before = { state: stateBefore(append), sizes: own?.entry.sizes }
   const { state, count, keys } = await applyRead(fold, before, cursor, input)
   // A deletion that is later undone may have hidden the new events from the read.
-  if (own) own.isPrivate ||= keys !== undefined || !isUndisturbed(context, own.entry.stamp)
+  if (own) own.isUncacheable ||= keys !== undefined || !isUndisturbed(context, own.entry.stamp)
   // The events may have expired already, if the receipt was delayed.
   const lacksSome =
     !isComplete &&
@@ -130,7 +133,7 @@ function applied<S>(
   return { state: clone ? clone.state : state, offset: request.input.offsetAfter(receipt), receipt }
 }
 
-/** Another caller stored the same command first. */
+/** Returns the outcome of a command that another caller has stored first. */
 async function loadForDuplicate<S>(
   request: CommandRequest<S>,
   duplicate: Receipt,

@@ -1,5 +1,6 @@
-// The state of a named fold over an entity, for the length of a turn. There is only one, and each event is applied to it once.
-// It is out of the cache while it changes, and the turn's last append puts it back, so a failure needs no undoing.
+// A named fold's own state of an entity, which the commands of one turn share. Each event is applied to it once. The
+// cache does not return the state while it is being changed, and the turn's last append puts it back, so a failure
+// needs no rollback.
 //
 // Only `apply` sees this state. `decide` and the caller get copies, whether or not the cache has room for it.
 import type { RecentState } from '../../../log/recent-states.js'
@@ -11,8 +12,8 @@ import { retainedBy } from '../retained.js'
 import { type CommandRequest, guardsDeletions } from './request.js'
 
 /**
- * Returns the first copy of a state. It is undefined for the states that are passed as they are: those of queries and
- * unnamed folds, and those that are too large or not plain data.
+ * Returns the first copy of a state, or undefined if the program gets the state itself. That is the case for queries,
+ * for unnamed folds, and for states that are too large or not plain data.
  */
 export function firstCopy<S>({ fold, input }: CommandRequest<S>, state: S): Clone<S> | undefined {
   return fold.name !== undefined && input.entity !== undefined ? cloneState(state) : undefined
@@ -20,14 +21,14 @@ export function firstCopy<S>({ fold, input }: CommandRequest<S>, state: S): Clon
 
 export class OwnState<S> {
   readonly entry: RecentState<S>
-  /** Whether it must not outlive its command, because it has decrypted data or may lack events. */
-  isPrivate = false
-  /** Whether the cache has admitted it. */
+  /** Whether the state must be neither cached nor saved, because it has decrypted data or may lack events. */
+  isUncacheable = false
+  /** Whether the cache has agreed to store the state. While few states are reused, it admits only a sample. */
   #isAdmitted: boolean
   readonly #request: CommandRequest<S>
-  /** The version with which the turn found it. */
+  /** The state's version at the start of the turn. */
   readonly #offset: number
-  #hold: 'none' | 'taken' | 'spoiled' = 'none'
+  #hold: 'none' | 'taken' | 'discarded' = 'none'
 
   constructor(request: CommandRequest<S>, entry: RecentState<S>, isAdmitted: boolean) {
     this.#isAdmitted = isAdmitted
@@ -42,7 +43,10 @@ export class OwnState<S> {
     return isTree ? cloneTree(state) : (cloneState(state) ?? this.entry).state
   }
 
-  /** Takes the state out of the cache, so that events can be applied. It fails if a later turn has been quicker. */
+  /**
+   * Hides the state from the cache, so that events can be applied. Returns false if another turn has already taken or
+   * advanced the state, or if it was discarded.
+   */
   take(): boolean {
     if (this.#hold === 'none' && this.entry.offset === this.#offset) {
       this.#hold = 'taken'
@@ -56,12 +60,12 @@ export class OwnState<S> {
     this.#isAdmitted ||= isUndisturbed(this.#request.context, this.entry.stamp)
   }
 
-  /** Gives the state up, because it has events that were applied only in part. */
-  spoil(): void {
-    this.#hold = 'spoiled'
+  /** Marks the state as unusable, because its events were applied only in part or the result cannot be copied. */
+  discard(): void {
+    this.#hold = 'discarded'
   }
 
-  /** Records that events were applied, and copies the result. Returns undefined if that is no longer possible. */
+  /** Records that events were applied, and copies the result. Returns undefined if the new state cannot be copied. */
   copyChanged(state: S, events: number): Clone<S> | undefined {
     const { entry } = this
     const clone = cloneState(state)
@@ -73,7 +77,10 @@ export class OwnState<S> {
     return clone
   }
 
-  /** Copies a state with pending events if it is due to be saved. By the time that they are stored, it has moved on. */
+  /**
+   * Copies a state with pending events if a save is due. The save must wait until those events are stored, and by then
+   * followers may have changed the original.
+   */
   snapshotIfDue(): RecentState<S> | undefined {
     const { entry } = this
     const clone = isDue(this.#request.fold, entry.unsaved) && cloneToFold(entry.state)
@@ -84,26 +91,32 @@ export class OwnState<S> {
     return snapshot
   }
 
-  /** Saves the state or a snapshot of it if that is due, once the append with its last event has a receipt. */
+  /**
+   * Sets a state's offset from the receipt of its last events, and saves the state if that is due. `state` is the cache
+   * entry, or a copy from `snapshotIfDue()`.
+   */
   saveIfDue(state: RecentState<S>, { lastVersion, lastPosition }: Receipt): void {
     const { context, fold, input } = this.#request
     state.offset = lastVersion
     state.position = lastPosition
-    if (!this.isPrivate) saveIfDue(context, fold, input, state)
+    if (!this.isUncacheable) saveIfDue(context, fold, input, state)
   }
 
-  /** Puts the state back, once all of its events are stored. `clone` is its latest copy. */
+  /** Returns the state to the cache, once all of its events are stored. `clone` is its latest copy. */
   putBack(clone: Clone<S>, receipt: Receipt): void {
     this.saveIfDue(this.entry, receipt)
     this.offer(clone)
   }
 
-  /** Offers the state to later turns, if they could tell whether it is still right. */
+  /**
+   * Caches the state for later turns, but only if their appends can have a guard, which detects deletions since the
+   * state was read.
+   */
   offer(clone: Clone<S>): void {
     const { context } = this.#request
     const { entry } = this
     if (!this.#isAdmitted) return
-    if (!this.isPrivate && guardsDeletions(context))
+    if (!this.isUncacheable && guardsDeletions(context))
       context.recentStates.set(entry, retainedBy(entry.state, clone, entry.sizes))
     else context.recentStates.delete(entry.key)
   }

@@ -2,7 +2,10 @@
 // that its `decide` is not called again.
 import type { StoreContext } from '../../../log/context.js'
 
-/** A key's hash selects a set of slots, which holds the newest hashes that belong there. */
+/**
+ * The table is a set-associative cache of hashes: a key's hash selects one of `SETS` sets, and each set keeps its
+ * `SLOTS` most recently used hashes.
+ */
 const SETS = 1 << 13
 const SLOTS = 8
 
