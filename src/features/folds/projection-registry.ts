@@ -24,9 +24,10 @@ import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state
 import type { StateLog } from '../../log/state/state-log.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { validHead } from '../snapshots/encrypted.js'
-import { type FilterTerms, widenedPast } from '../snapshots/filter-terms.js'
+import { type FilterTerms, widenFilters } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
+import { failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 import type { RunningProjection } from './running-projection.js'
 import {
   DAY_MS,
@@ -56,7 +57,7 @@ export class ProjectionRegistry {
   readonly #mutex = new Mutex()
   readonly #saving = new Mutex()
   /** The starts that are not recorded yet, for example because the disk is full. */
-  readonly #unstored = new Map<StateKey, ProjectionStart & { store(): Promise<void> }>()
+  readonly #unrecorded = new Map<StateKey, ProjectionStart & { store(): Promise<void> }>()
   readonly #storing = new Locks()
   readonly #registrar: Task
 
@@ -77,8 +78,8 @@ export class ProjectionRegistry {
     this.records = new StateRecords(session, state, time)
     this.encryptedSnapshots = new EncryptedSnapshots({ session, state })
     void this.#registrar.run(async () => {
-      const failed = await this.#registerAll()
-      if (failed !== undefined && !session.closed) throw failed.reason
+      const failure = await this.#registerAll()
+      if (failure !== undefined && !session.closed) throw failure.reason
       return Infinity
     }, Infinity)
   }
@@ -108,7 +109,7 @@ export class ProjectionRegistry {
     const reach = async (projection: RunningProjection): Promise<void> => {
       while (
         this.#running.has(projection) &&
-        (await projection.ask({ to: 'pass', position })) === ''
+        (await projection.ask({ to: 'pass', position })).kind === 'tryLater'
       ) {
         if (now() >= until) return void (await projection.ask({ to: 'lack' }))
         await wait(POLL_MS)
@@ -156,27 +157,27 @@ export class ProjectionRegistry {
         return { name, usedAt, model }
       }
       const store = () => this.records.update(key, change).then(() => this.#dropErased(key))
-      this.#unstored.set(key, { ...start, store })
-      // The projection may run meanwhile, because saves and rules store its record before they rely on it.
+      this.#unrecorded.set(key, { ...start, store })
+      // The projection may run before its record is stored, because each save and each rule first tries to store it.
       const settled = this.register(key).catch(() => this.#registrar.wake(1000))
-      // Reading must not block on an unavailable journal.
+      // On a node, the write waits for the journal. An unavailable journal must not block reads, hence the timeout.
       await (this.#info.isNode ? within(RECORD_TIMEOUT_MS, settled, undefined) : settled)
       return undefined
     })
   }
 
-  /** Records the start of a projection, unless that is done. */
+  /** Stores the record of a projection's start, unless it is stored already. */
   register(key: StateKey): Promise<void> {
     return this.#storing.run(key, async () => {
-      const start = this.#unstored.get(key)
+      const start = this.#unrecorded.get(key)
       await start?.store()
-      if (this.#unstored.get(key) === start) this.#unstored.delete(key)
+      if (this.#unrecorded.get(key) === start) this.#unrecorded.delete(key)
     })
   }
 
   /** Tries to record every start. Returns the first failure. */
   async #registerAll(): Promise<PromiseRejectedResult | undefined> {
-    const tries = [...this.#unstored.keys()].map((key) => this.register(key))
+    const tries = [...this.#unrecorded.keys()].map((key) => this.register(key))
     return (await Promise.allSettled(tries)).find((one) => one.status === 'rejected')
   }
 
@@ -207,7 +208,7 @@ export class ProjectionRegistry {
           this.#isRunning(key) ||
           (model.hidden !== undefined && (await this.#state.get('snapshot', key)) !== undefined)
         if (erased.length > 0 && !(await isNeeded())) {
-          await this.records.erase(key, record, widenedPast(model.filters, erased))
+          await this.records.erase(key, record, widenFilters(model.filters, erased))
           continue
         }
         terms.keep(`the projection '${name}'`, erased)
@@ -270,12 +271,12 @@ export class ProjectionRegistry {
       this.#warn(rule, name, why)
     }
     // Without a record, nothing would show after a crash that a projection lacks events.
-    for (const { name, filters } of [...this.#unstored.values()])
+    for (const { name, filters } of [...this.#unrecorded.values()])
       await spareAll(name, filters, 'its start cannot be recorded')
     for (const projection of this.#running) {
       const { key, filters, hasBegun } = projection
       const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
-      // An earlier writer may have ended before it could store the record.
+      // The process that was the writer when this projection started may have ended before storing the record.
       if (key !== undefined && hasBegun && !isRecorded && !records.has(hashedKeyOf(key))) {
         const name = key.split('\0')[2] ?? ''
         await spareAll(
@@ -284,8 +285,8 @@ export class ProjectionRegistry {
           'its start was not recorded: close it, and call project() again',
         )
       }
-      // The next loop handles recorded projections. But a record tracks only one instance, and another with the same
-      // key may lag.
+      // The next loop handles recorded projections. But a record tracks only one instance, so if several run under the
+      // same key, each is checked here.
       if (
         isRecorded &&
         ![...this.#running].some((other) => other !== projection && other.key === key)
@@ -293,13 +294,13 @@ export class ProjectionRegistry {
         continue
       const lacking = await newest(expiry, filters, { after: hasBegun ? projection.position : -1 })
       if (lacking === undefined) continue
-      const why = await projection.ask({
+      const outcome = await projection.ask({
         to: isRecorded ? 'reach' : 'keep',
         position: lacking.position,
       })
-      if (why !== undefined) await spare(expiry, filters, hasBegun ? projection.position : -1)
+      if (outcome.kind !== 'done') await spare(expiry, filters, hasBegun ? projection.position : -1)
     }
-    const reasons = new Map<StateKey, string | undefined>()
+    const outcomes = new Map<StateKey, RequestOutcome>()
     const lackingIn = async (key: StateKey) => {
       const model = records.get(key)?.model
       if (model === undefined) return undefined
@@ -309,45 +310,46 @@ export class ProjectionRegistry {
     }
     for (const key of [...records.keys()]) {
       const lacking = await lackingIn(key)
-      if (lacking !== undefined) reasons.set(key, await this.#catchUpAndSave(key, lacking.position))
+      if (lacking !== undefined)
+        outcomes.set(key, await this.#catchUpAndSave(key, lacking.position))
     }
-    // All are checked again, because a deletion may have outdated one state while the rule waited for another.
+    // Every record is checked again, because a deletion may have outdated one projection's state while the rule was
+    // waiting for another projection.
     for (const [key, record] of [...records]) {
       const lacking = this.#isAbandoned(key, record) ? undefined : await lackingIn(key)
       if (lacking === undefined) continue
       await spare(expiry, lacking.filters, lacking.after)
-      const why = reasons.get(key)
-      if (why) this.#warn(rule, record.name, why)
+      const outcome = outcomes.get(key)
+      if (outcome?.kind === 'failed') this.#warn(rule, record.name, outcome.reason)
     }
   }
 
   /** Returns the position up to which a rule can rely on a projection's saved state. */
   async #savedUpTo(key: StateKey, { position, hidden }: ProjectionRecord): Promise<number> {
-    // A state with expired events cannot be rebuilt, so sparing the others would not help.
+    // A state that includes expired events cannot be rebuilt even if it is outdated, so sparing its remaining events
+    // would not help.
     if (position < 0 || hidden !== undefined) return position
     const head = await validHead({ session: this.#session, state: this.#state }, key)
     return Math.min(position, head?.version ?? -1)
   }
 
-  /**
-   * Asks a projection to catch up to a position and save its state. Returns undefined on success, '' for a temporary
-   * obstacle, and otherwise the reason.
-   */
-  async #catchUpAndSave(key: StateKey, position: number): Promise<string | undefined> {
-    let why = this.#errors.get(key)
+  /** Asks each running instance of a projection in turn to catch up to a position and save, until one succeeds. */
+  async #catchUpAndSave(key: StateKey, position: number): Promise<RequestOutcome> {
+    const error = this.#errors.get(key)
+    let outcome = error === undefined ? undefined : failed(error)
     const running = [...this.#running].filter((projection) => projection.key === key)
     for (const projection of running) {
-      why = await projection.ask({ to: 'keep', position })
-      if (why === undefined) return undefined
+      outcome = await projection.ask({ to: 'keep', position })
+      if (outcome.kind === 'done') break
     }
-    if (why !== undefined) return why
+    if (outcome !== undefined) return outcome
     const { usedAt = 0 } = (await this.records.all()).get(key) ?? {}
     // A projection that runs on another node updates its record only once a day.
     const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
     const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
     return isStarting
-      ? ''
-      : `it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`
+      ? TRY_LATER
+      : failed(`it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`)
   }
 
   #isAbandoned(key: StateKey, { usedAt }: StateRecord): boolean {
@@ -441,7 +443,10 @@ export class ProjectionRegistry {
   }
 }
 
-/** Whether filters overlap. Those with different tags or values do not count, because one fold often serves many tenants. */
+/**
+ * Whether two lists of filters overlap. Filters with different tags or values do not count, because one fold often
+ * serves many tenants.
+ */
 function areSimilar(ones: readonly CheckedFilter[], others: readonly CheckedFilter[]): boolean {
   const restOf = ({ entity: _, fact: __, scope: ___, ...rest }: CheckedFilter) => rest
   return ones.some((one) =>
