@@ -44,7 +44,7 @@ import { metaOf } from './log/meta.js'
 import { proveConsistency, proveEvent, signHead } from './log/proofs/proving.js'
 import { verifySince } from './log/proofs/since.js'
 import { checkFilters, EVERYTHING } from './log/read/filter.js'
-import { type InspectArguments, shown } from './log/read/inspection.js'
+import { formatForInspect, type InspectArguments } from './log/read/inspection.js'
 import { nameOptions, verifyOptions } from './log/read/options.js'
 import { allReading, nameReading, streamReading } from './log/read/plain-readings.js'
 import { positionAt } from './log/read/position-at.js'
@@ -1650,7 +1650,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
         damage: found,
       }
     }
-    return shown('Store', fieldsOf, inspecting)
+    return formatForInspect('Store', fieldsOf, inspecting)
   }
 
   /** Returns the context of a store, or `undefined` for any other value. */

@@ -19,7 +19,7 @@ export interface BucketBackup {
   /** Whether the store was opened with `durability: 'bucket'`. */
   readonly isDefaultDurability: boolean
   /** Returns why the bucket may still have data that a compaction has purged, or undefined if it has none. */
-  owedPurge(): Promise<'pending' | 'deferred' | undefined>
+  outstandingPurge(): Promise<'pending' | 'deferred' | undefined>
   stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */
   upload(): Promise<void>
@@ -34,6 +34,6 @@ export interface BucketBackup {
    */
   purgeAfter<T>(compaction: PurgingCompaction<T>): Promise<{ result: T; purged: Promise<void> }>
   /** Sets a timeout for `close()`, which applies even while uploads are making progress. */
-  limitClosing(ms: number): void
+  setCloseTimeout(ms: number): void
   close(): Promise<void>
 }

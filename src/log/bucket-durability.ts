@@ -97,7 +97,7 @@ export class BucketDurability {
    * Checks that a consumer's option `durability` can be met. Returns the option with this process's default filled in,
    * because the writer may have a different default.
    */
-  ofDelivery(given: DeliveryDurability | undefined): DeliveryDurability | undefined {
+  resolveForDelivery(given: DeliveryDurability | undefined): DeliveryDurability | undefined {
     if (this.appliesToDelivery(given)) this.refuseIfUnavailable()
     return given ?? (this.isOwnDefault ? 'bucket' : undefined)
   }

@@ -2,7 +2,7 @@
 import { TurnBudget } from '../base/loop/turn-budget.js'
 import { perProcess } from '../base/platform.js'
 import { isLast } from '../log/read/batch.js'
-import { ANSWER_BYTES } from '../log/read/session.js'
+import { INLINE_RESULT_BYTES } from '../log/read/session.js'
 import { EngineBytes } from './messages.js'
 import type { OpenReads } from './open-reads.js'
 import { borrow, giveBack } from './spare-buffers.js'
@@ -14,7 +14,7 @@ const FULL_BYTES = 256 << 10
 export const groupBudget = perProcess(() => new TurnBudget(0.75))
 
 export class ResponseBuffer {
-  readonly #bytes: Buffer = borrow(FULL_BYTES + ANSWER_BYTES)
+  readonly #bytes: Buffer = borrow(FULL_BYTES + INLINE_RESULT_BYTES)
   #length = 0
   #endsRead = false
 
@@ -51,7 +51,7 @@ export class ResponseBuffer {
   addBatch(reads: OpenReads, spec: Uint8Array, id?: number): number {
     this.#endsRead = false
     if (this.isFull) return 0
-    const room = this.#bytes.subarray(this.#length, this.#length + ANSWER_BYTES)
+    const room = this.#bytes.subarray(this.#length, this.#length + INLINE_RESULT_BYTES)
     try {
       const length = reads.firstInto(room, spec, id)
       this.#endsRead = length > 0 && isLast(room)

@@ -4,13 +4,13 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed, invalidArgument, PAYLOAD_MAX_BYTES } from '../base/errors.js'
 import { packingBudget, type TurnOwner } from '../base/loop/turn-budget.js'
 import { parseJson } from '../base/platform.js'
+import { ConditionValues } from '../log/append/condition-values.js'
 import { EventPacker } from '../log/append/event-packer.js'
-import { detachFollowers } from '../log/append/guard.js'
+import { removeGuardToken } from '../log/append/guard.js'
 import { endsOf, hasConditions, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
 import { eventsOf, payloadAt, tagsOf, unpack } from '../log/append/packed-events.js'
 import { type PayloadSchemas, schemaInputOf } from '../log/append/payload-schemas.js'
 import { withErrors } from '../log/append/receipt.js'
-import { SoughtValues } from '../log/append/sought-values.js'
 import { APPEND_CALL } from '../log/calls.js'
 import { Packer } from '../log/codec/packer.js'
 import type { StoreContext } from '../log/context.js'
@@ -146,7 +146,7 @@ async function validateAppend(
       'has a schema on the server that changes its own output, so it could be transformed twice: make the schema idempotent',
     )
   }
-  detachFollowers(append)
+  removeGuardToken(append)
   return joinStaged([append.subarray(0, bounds[0]), ...events, append.subarray(bounds.at(-1))])
 }
 
@@ -157,11 +157,11 @@ async function refuseChangedValues(
   validated: readonly Buffer[],
   owner: TurnOwner,
 ): Promise<void> {
-  const byFact = new Map<string, SoughtValues>()
+  const byFact = new Map<string, ConditionValues>()
   for (const [nth, event] of validated.entries()) {
     if (event === given[nth]) continue
     const [{ fact, ...input }, output] = [unpack(given[nth] as Buffer), unpack(event)]
-    const sought = byFact.get(fact) ?? new SoughtValues()
+    const sought = byFact.get(fact) ?? new ConditionValues()
     if (!byFact.has(fact))
       sought.add(
         payloadsSought(append, fact).map((json) => ({ payload: parseJson(json) as JsonMatch })),

@@ -47,7 +47,7 @@ export async function consume(
   const traced = tracedHandler(context.path, name, noting)
   const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
   const given = consumerOptions(rawOptions)
-  const options = { ...given, durability: context.durability.ofDelivery(given.durability) }
+  const options = { ...given, durability: context.durability.resolveForDelivery(given.durability) }
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)

@@ -9,7 +9,7 @@ import { createHmac } from 'node:crypto'
 import { within } from '../../base/loop/time.js'
 import { decryptBytes, encryptBytes } from '../../log/personal/codec/cipher.js'
 import type { DataKey, DataKeys, ErrorKey } from '../../log/personal/codec/envelope.js'
-import { bothUses, type HandlerAttempt } from '../../log/personal/read/key-use.js'
+import { combineUses, type HandlerAttempt } from '../../log/personal/read/key-use.js'
 import { keyOfEvent } from '../../log/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
 
@@ -57,7 +57,7 @@ export async function savedMessage(
   message: string,
 ): Promise<string> {
   const key = event && keyOfEvent(event)
-  const only = bothUses(use, key)
+  const only = combineUses(use, key)
   if (typeof only === 'object') {
     if (only.isErased) return ERASED
     // The attempt may have read another store, whose keys this one cannot fetch.

@@ -17,7 +17,7 @@ import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
 import { COMPACT, COMPACT_DRY_RUN, type Compaction, type Unpurged } from './calls.js'
 import { compactFiles, filesLeft } from './compact-files.js'
 import type { DeletionContext } from './context.js'
-import { owedPurge, withBucketPurge } from './purge-bucket.js'
+import { outstandingPurge, withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
 
 export async function compactStore(context: StoreContext, options: unknown): Promise<Compacted> {
@@ -154,5 +154,5 @@ export async function compactFinal(context: DeletionContext): Promise<void> {
 
 export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> {
   const hasFilesLeft = (filesLeft.get(context.session.addon) ?? 0) > 0
-  return { hasFilesLeft, bucket: await owedPurge(context) }
+  return { hasFilesLeft, bucket: await outstandingPurge(context) }
 }

@@ -26,7 +26,7 @@ import type { Slot } from '../../log/call-order.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { refusePlaintext } from '../../log/personal/append/admission.js'
-import { refuseMissed } from '../../log/personal/read/encrypted-fields.js'
+import { refuseIfEventsMissed } from '../../log/personal/read/encrypted-fields.js'
 import type { MixedField } from '../../log/personal/read/mixed-fields.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { checkStrings, checkTagList } from '../../log/read/filter.js'
@@ -145,7 +145,7 @@ async function hide(
     parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
   const resolve = async (asOf: number | undefined) => {
     const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
-    await refuseMissed(session, mixed, window)
+    await refuseIfEventsMissed(session, mixed, window)
     return withEntitiesOfIds(session, await withoutSearches(session, filters, window), window)
   }
   const remove = async (

@@ -51,8 +51,11 @@ export async function withBucketPurge<T>(
   return { result: await compaction.compact(), purged: Promise.resolve() }
 }
 
-export async function owedPurge({ bucket, directory }: WriterContext): Promise<Unpurged['bucket']> {
-  if (bucket !== undefined) return bucket.owedPurge()
+export async function outstandingPurge({
+  bucket,
+  directory,
+}: WriterContext): Promise<Unpurged['bucket']> {
+  if (bucket !== undefined) return bucket.outstandingPurge()
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
   return record?.purge ? 'detached' : record?.deferPurge && 'deferred'
 }

@@ -16,7 +16,7 @@ import { namesOf } from '../../log/personal/read/declarations.js'
 import type { BlindIndex, PersonalData } from '../../log/personal/read/personal-data.js'
 import { hasClearField } from '../../log/personal/read/subjects.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { opensWith } from '../../log/read/event.js'
+import { decryptsWith } from '../../log/read/event.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import { LogQuery } from '../../log/read/query.js'
 import { Cursor } from '../../log/read/reading.js'
@@ -297,7 +297,9 @@ export class BlindIndexSearch implements BlindIndex {
  */
 function hasOwnValues(event: RecordedEvent, key: DataKey, acceptedUpTo: number): boolean {
   if (key.isErased) return false
-  return event.position <= acceptedUpTo || (key.isUsable ? opensWith(event, key) : !key.isForeign)
+  return (
+    event.position <= acceptedUpTo || (key.isUsable ? decryptsWith(event, key) : !key.isForeign)
+  )
 }
 
 const uncovered = (fact: string, field: string, position: number): Error =>

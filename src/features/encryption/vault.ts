@@ -11,7 +11,7 @@ import { decryptBytes, encryptBytes } from '../../log/personal/codec/cipher.js'
 import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../../log/personal/codec/envelope.js'
 import { ERASED, KEY, VAULT_TAG } from '../../log/personal/codec/vault-facts.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { opensWith } from '../../log/read/event.js'
+import { decryptsWith } from '../../log/read/event.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
@@ -133,7 +133,7 @@ export class Vault {
       if (bytes === undefined) return false
       const key = new DataKey(subject)
       key.set(bytes)
-      return bySubject.get(subject)?.some((event) => !opensWith(event, key))
+      return bySubject.get(subject)?.some((event) => !decryptsWith(event, key))
     })
     return { withoutKey, withOtherKey }
   }

@@ -26,7 +26,7 @@ import type { OpenTarget } from '../../base/projection-target.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
-import { type InspectArguments, shown } from '../../log/read/inspection.js'
+import { formatForInspect, type InspectArguments } from '../../log/read/inspection.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
 import { waitUpTo } from '../../log/read/up-to.js'
 import type { SqlProjection } from '../../types/index.js'
@@ -191,7 +191,7 @@ class ExternalProjection implements SqlProjection {
         error: this.#failure?.error,
       }
     }
-    return shown('SqlProjection', fieldsOf, inspecting)
+    return formatForInspect('SqlProjection', fieldsOf, inspecting)
   }
 
   async #run(): Promise<void> {

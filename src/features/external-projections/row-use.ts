@@ -1,7 +1,7 @@
 // Tracks whose personal data a projection's rows may have, because the database can quote any of them in an error.
 
 import type { TargetState } from '../../base/projection-target.js'
-import { bothUses, type KeyUse } from '../../log/personal/read/key-use.js'
+import { combineUses, type KeyUse } from '../../log/personal/read/key-use.js'
 
 const markOf = ({ revision, checkpoint }: TargetState): string => `${revision} ${checkpoint}`
 
@@ -28,7 +28,7 @@ export class RowUse {
   }
 
   add(use: KeyUse): void {
-    this.#use = bothUses(this.#use, use)
+    this.#use = combineUses(this.#use, use)
   }
 
   noteCommit(state: TargetState): void {

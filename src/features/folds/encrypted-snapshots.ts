@@ -73,7 +73,7 @@ export class EncryptedSnapshots {
    */
   async save(key: StateKey, head: SavedHead, unless: KeepExisting, write: Write) {
     const { state } = this.#context
-    if (state.hasRivals) return this.#saveOnNode(key, head, unless, write)
+    if (state.isReplicated) return this.#saveOnNode(key, head, unless, write)
     // The mutex is released before the write finishes, so that concurrent saves can share a sync.
     const [written] = await this.#mutex.run(async () => {
       if (await this.#wouldHoldExpired(key, head)) return []

@@ -260,9 +260,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     const outcome = await this.#handle(request).catch((error: unknown) => {
       // An unavailable journal counts as temporary. The node issues its own warning about it.
       if (hasCode(error, 'ERR_JOURNAL')) return TRY_LATER
-      return failed(
-        this.#input.hasPlaintext ? withheld(error) : (fromNative(error) as Error).message,
-      )
+      return failed(this.#input.hasPlaintext ? withheld(error) : messageOf(fromNative(error)))
     })
     const why = encodeOutcome(outcome)
     return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }

@@ -29,7 +29,7 @@ export async function saveState(
   const head = decodeHead(bytes)
   if (head === undefined) return
   // The state may arrive after a compaction, and must not bring deleted data back into the files.
-  const mayBeLate = isOverRpc || context.state.hasRivals
+  const mayBeLate = isOverRpc || context.state.isReplicated
   const isLate = () => isOutdated(context.session, head, entityOfState(key))
   if (mayBeLate && (await isLate())) return
   const isBetter = keepsStored(
@@ -41,7 +41,7 @@ export async function saveState(
   const keeps: KeepExisting = async (present, read) =>
     (await isNeededElsewhere(context, key, present, bytes)) || isBetter(present, read)
   // A node may learn of a deletion only while this write waits for the journal.
-  const unless: KeepExisting = context.state.hasRivals
+  const unless: KeepExisting = context.state.isReplicated
     ? async (present, read) => (await isLate()) || keeps(present, read)
     : keeps
   if (isEncryptedSnapshot(key)) {

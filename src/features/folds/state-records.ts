@@ -124,7 +124,7 @@ export class StateRecords {
     change: (record: StateRecord | undefined) => StateRecord | undefined,
   ): Promise<void> {
     const records = await this.#load()
-    if (this.#state.hasRivals) return this.#updateStored(records, key, change)
+    if (this.#state.isReplicated) return this.#updateStored(records, key, change)
     const record = records.get(key)
     const next = change(record)
     if (next === undefined || next === record) return
@@ -281,7 +281,7 @@ export class StateRecords {
       for (const [key, record] of stored) records.set(key, record)
       return records
     }
-    if (known !== undefined && this.#state.hasRivals) return known.then(renew)
+    if (known !== undefined && this.#state.isReplicated) return known.then(renew)
     this.#records ??= this.#loadAll()
     this.#records.catch(() => {
       this.#records = undefined

@@ -211,7 +211,7 @@ async function deleteUnlessNeeded(
   const keys: string[] = []
   // Folds save their states in the background, so wait for those writes.
   await log.settled()
-  const fencingTokens = log.hasRivals ? [await expiryToken(log)] : []
+  const fencingTokens = log.isReplicated ? [await expiryToken(log)] : []
   const isNamed = (key: string): boolean =>
     version === undefined || key.endsWith(keptName('' as StateKey, version))
   const removeLost = (key: string): void => {

@@ -66,7 +66,7 @@ export function guardField(view: DataView, start: number, end: number, field: Gu
  * Removes the token from a packed append's guard, so that the appends which depend on that token fail. A server calls
  * this when its schema has changed a payload, because the following commands have decided on the unchanged payload.
  */
-export function detachFollowers(append: Uint8Array): void {
+export function removeGuardToken(append: Uint8Array): void {
   const view = viewOf(append)
   if (guardField(view, 0, append.length, 'token') !== UNSET)
     view.setFloat64(APPEND.bytes + GUARD.token, UNSET, true)

@@ -21,7 +21,7 @@ import { noteUse } from '../personal/read/key-use.js'
 import {
   decryptedContent,
   decryptedPayload,
-  opensAt,
+  decryptsAt,
   subjectAt,
   WITHHELD,
 } from '../personal/read/payloads.js'
@@ -47,7 +47,7 @@ export class PayloadCheck {
 /** Makes the next read of an event's payload run a check. */
 export let checkOnRead: (event: RecordedEvent, check: PayloadCheck) => void
 /** Returns the error that an event's payload check has thrown, even if the code that read the payload has caught it. */
-export let refusalOf: (event: RecordedEvent) => Error | undefined
+export let payloadErrorOf: (event: RecordedEvent) => Error | undefined
 
 /** An event as exports need it, with payload and metadata as they are stored. */
 export interface StoredFields {
@@ -88,7 +88,7 @@ export let payloadBeforeUpcast: (event: RecordedEvent) => unknown
 export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
 /** Whether a key can decrypt an encrypted event. */
-export let opensWith: (event: RecordedEvent, key: DataKey) => boolean
+export let decryptsWith: (event: RecordedEvent, key: DataKey) => boolean
 /** Decrypts a payload with the key that its event was read with, and returns its content type and bytes. */
 export let plaintextOf: (event: RecordedEvent) => ReturnType<typeof decryptedContent>
 
@@ -375,7 +375,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
     checkOnRead = (given, check) => {
       ;(given as unknown as LogEvent).#payload = check
     }
-    refusalOf = (given) => {
+    payloadErrorOf = (given) => {
       const payload = (given as unknown as LogEvent).#payload
       return payload instanceof PayloadCheck ? payload.refusal : undefined
     }
@@ -404,9 +404,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
       const event = given as unknown as LogEvent
       event.#batch.setKey(event.#row, key)
     }
-    opensWith = (given, key) => {
+    decryptsWith = (given, key) => {
       const event = given as unknown as LogEvent
-      return opensAt(event.#validBatch(), event.#row, event, key)
+      return decryptsAt(event.#validBatch(), event.#row, event, key)
     }
     plaintextOf = (given) => {
       const event = given as unknown as LogEvent

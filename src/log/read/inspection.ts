@@ -17,7 +17,7 @@ type StylizeOptions = InspectOptions & { stylize(text: string, style: 'special')
 export type InspectArguments = [depth: number, options: StylizeOptions, inner: typeof inspect]
 
 /** Formats an object as its type name followed by some fields. Undefined fields are omitted. */
-export function shown(
+export function formatForInspect(
   name: string,
   fieldsOf: () => object,
   [left, options, inner]: InspectArguments,
@@ -34,7 +34,7 @@ export function shown(
 }
 
 /** Shows filters as a caller would write them; undefined if they match everything. */
-export function shownFilters(filters: readonly CheckedFilter[]): object | undefined {
+export function formatFilters(filters: readonly CheckedFilter[]): object | undefined {
   if (filters.some((filter) => Object.keys(filter).length === 0)) return undefined
   const all = filters.map(shownFilter)
   return all.length === 1 ? all[0] : all

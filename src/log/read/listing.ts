@@ -3,7 +3,7 @@ import { inspect } from 'node:util'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { Reading, Reducer } from '../../types/index.js'
-import { type InspectArguments, shown } from './inspection.js'
+import { formatForInspect, type InspectArguments } from './inspection.js'
 import { reduceBatches } from './reduce.js'
 
 /** Each use of the reading calls `pages` again. */
@@ -19,7 +19,7 @@ export class Listing<T> extends NotAwaited implements Reading<T> {
   }
 
   [inspect.custom](...inspecting: InspectArguments): string {
-    return shown('Reading', () => ({ of: this.#of }), inspecting)
+    return formatForInspect('Reading', () => ({ of: this.#of }), inspecting)
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<T, undefined> {

@@ -15,12 +15,12 @@ import type {
   Query,
   RecordedEvent,
 } from '../../types/index.js'
-import { refuseMissed } from '../personal/read/encrypted-fields.js'
+import { refuseIfEventsMissed } from '../personal/read/encrypted-fields.js'
 import type { MixedField } from '../personal/read/mixed-fields.js'
 import type { CheckedFilter } from './checked-filter.js'
 import { eventRequest } from './event-request.js'
 import { checkFactPatterns, checkPatterns, checkScopes, checkTagList } from './filter.js'
-import { type InspectArguments, shown, shownFilters } from './inspection.js'
+import { formatFilters, formatForInspect, type InspectArguments } from './inspection.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
@@ -87,9 +87,9 @@ export class LogQuery<E extends EventType = EventType>
   [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { signal: _, ...window } = this.#window
-      return { filters: shownFilters(this.#filters), ...window }
+      return { filters: formatFilters(this.#filters), ...window }
     }
-    return shown('Query', fieldsOf, inspecting)
+    return formatForInspect('Query', fieldsOf, inspecting)
   }
 
   protected request(): ReadRequest<RecordedEvent<E>> {
@@ -117,7 +117,7 @@ export class LogQuery<E extends EventType = EventType>
     return {
       ...request,
       select: async (items, head) => {
-        checked ??= refuseMissed(this.#session, mixed, this.#window)
+        checked ??= refuseIfEventsMissed(this.#session, mixed, this.#window)
         await checked
         return request.select?.(items, head) ?? [...items]
       },

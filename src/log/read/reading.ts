@@ -15,7 +15,7 @@ import { strictMethods } from '../../base/validate/arity.js'
 import type { EngineRead } from '../../native/binding.js'
 import type { Reading, Reducer } from '../../types/index.js'
 import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
-import { type InspectArguments, shown } from './inspection.js'
+import { formatForInspect, type InspectArguments } from './inspection.js'
 import { type ReadStep, type ReadTurns, turnsOf } from './read-turns.js'
 import { reduceBatches } from './reduce.js'
 import { isAheadOfNode, type Session, type WaitingRead } from './session.js'
@@ -201,7 +201,7 @@ export class Cursor<T> implements WaitingRead {
     this.#shared ??= session.source
     try {
       const length = native.readNow(this.#spec(), session.answer)
-      const bytes = length < 0 ? undefined : session.takeAnswer(length)
+      const bytes = length < 0 ? undefined : session.copyInlineResult(length)
       if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
       return bytes
     } catch (error) {
@@ -628,7 +628,7 @@ export class PlainReading<T> extends BaseReading<T> {
   }
 
   [inspect.custom](...inspecting: InspectArguments): string {
-    return shown('Reading', () => this.#about(), inspecting)
+    return formatForInspect('Reading', () => this.#about(), inspecting)
   }
 
   protected request(): ReadRequest<T> {

@@ -29,7 +29,7 @@ const CHECK_FILES_MS = 2000
 const CHECK_FILES_READS = 16
 
 /** The size of the buffer for inline results. An inline read fills at most half of it. */
-export const ANSWER_BYTES = 128 << 10
+export const INLINE_RESULT_BYTES = 128 << 10
 
 const doNothing = (): void => {}
 
@@ -244,7 +244,7 @@ export class Session {
 
   /** The buffer into which the engine writes inline results. */
   get answer(): Uint8Array {
-    this.#answer ??= new Uint8Array(ANSWER_BYTES)
+    this.#answer ??= new Uint8Array(INLINE_RESULT_BYTES)
     return this.#answer
   }
 
@@ -252,7 +252,7 @@ export class Session {
    * Copies an inline result into a slab, so that it outlives the next read. A slab holds several results, and any
    * result fits in one.
    */
-  takeAnswer(length: number): Uint8Array {
+  copyInlineResult(length: number): Uint8Array {
     // A slab whose memory was detached has no length, so it is replaced here too.
     if (this.#slab === undefined || this.#usedBytes + length > this.#slab.length) {
       this.#slab = lendSlab()

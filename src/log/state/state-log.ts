@@ -78,7 +78,7 @@ function ignoreLoss(error: unknown): undefined {
 
 export class StateLog {
   /** Whether other nodes also set values, so that ordering writes in this process is not enough to prevent races. */
-  readonly hasRivals: boolean
+  readonly isReplicated: boolean
   readonly #session: Session
   readonly #native: Engine
   readonly #setValues: SetValues
@@ -90,8 +90,8 @@ export class StateLog {
    */
   readonly #replacing = new Set<Pick<NewValue, 'kind' | 'name'>>()
 
-  constructor(session: Session, setValues: SetValues, hasRivals = false) {
-    this.hasRivals = hasRivals
+  constructor(session: Session, setValues: SetValues, isReplicated = false) {
+    this.isReplicated = isReplicated
     this.#session = session
     this.#native = session.native
     this.#setValues = setValues
@@ -176,12 +176,12 @@ export class StateLog {
    */
   commit(values: readonly NewValue[], fencingTokens: readonly FencingToken[]): Promise<void> {
     if (values.length === 0) return Promise.resolve()
-    return this.#queue({ values, fencingTokens: this.hasRivals ? fencingTokens : [] })
+    return this.#queue({ values, fencingTokens: this.isReplicated ? fencingTokens : [] })
   }
 
   /** Returns a `set` that rejects like `commit()` if another node has changed the fencing token's value. */
   fenced(fencingToken: FencingToken | undefined): ValueSetter {
-    if (fencingToken === undefined || !this.hasRivals) return this
+    if (fencingToken === undefined || !this.isReplicated) return this
     return {
       set: (kind, name, value, restsOn) =>
         this.commit([{ kind, name, value, restsOn }], [fencingToken]),
@@ -213,7 +213,7 @@ export class StateLog {
    * deletions up to this epoch then fails, and is evaluated again.
    */
   async beginPurge(deletionEpoch: number): Promise<void> {
-    if (!this.hasRivals || deletionEpoch === 0) return
+    if (!this.isReplicated || deletionEpoch === 0) return
     const value = Buffer.from(String(deletionEpoch))
     await this.change('node', PURGE, (present) =>
       present && value.equals(present) ? present : value,
@@ -357,10 +357,10 @@ export class StateLog {
         if (before !== undefined) return before.value
         return (await this.#native.stateGet(kind, name).catch(ignoreLoss)) ?? undefined
       }
-      const fences = this.hasRivals ? [await this.#purgeToken()] : []
+      const fences = this.isReplicated ? [await this.#purgeToken()] : []
       const value = await read(name)
       if (await unless(value, read)) return undefined
-      const isFenced = this.hasRivals && !newest.has(`${kind} ${name}`)
+      const isFenced = this.isReplicated && !newest.has(`${kind} ${name}`)
       return { ...write, fencingTokens: isFenced ? [...fences, { kind, name, value }] : fences }
     }
     for (const write of writes) {

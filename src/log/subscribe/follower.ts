@@ -187,7 +187,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
    * Set this while a caller waits for the position to advance. `next()` then returns empty batches at once, instead of
    * within 10 ms.
    */
-  hurry(isUrgent: boolean): void {
+  setUrgent(isUrgent: boolean): void {
     if (this.#isUrgent === isUrgent) return
     this.#isUrgent = isUrgent
     this.#session.wakeUps.updatePosition(this)
@@ -248,7 +248,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
 
   close(): void {
     this.#isClosed = true
-    this.hurry(false)
+    this.setUrgent(false)
     this.#endCursor()
     this.#stopWaiting()
     this.#removeHolder()

@@ -16,7 +16,7 @@ import type {
   Subscription,
   SubscriptionTrace,
 } from '../../types/index.js'
-import { type InspectArguments, shown, shownFilters } from '../read/inspection.js'
+import { formatFilters, formatForInspect, type InspectArguments } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
 import { publishBegin } from './changes.js'
 import { checkpointBefore, type FollowedBatch, Follower, resolveStart } from './follower.js'
@@ -303,9 +303,9 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     const fieldsOf = (): object => {
       const { position, live } = this
       const { filters, isStopped: closed } = this.#follower
-      return { filters: shownFilters(filters), position, live, closed }
+      return { filters: formatFilters(filters), position, live, closed }
     }
-    return shown('Subscription', fieldsOf, inspecting)
+    return formatForInspect('Subscription', fieldsOf, inspecting)
   }
 }
 

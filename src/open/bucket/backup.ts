@@ -292,7 +292,7 @@ class ThreadBackup implements BucketBackup {
     this.#record = record
   }
 
-  async owedPurge(): Promise<'pending' | 'deferred' | undefined> {
+  async outstandingPurge(): Promise<'pending' | 'deferred' | undefined> {
     if (this.#record.purge && !this.#isPurged) return 'pending'
     // Compare the marks even without `deferPurge`, because an earlier writer may have deferred a purge.
     const mark = await removalMark(this.#context)
@@ -337,7 +337,7 @@ class ThreadBackup implements BucketBackup {
       )
   }
 
-  limitClosing(ms: number): void {
+  setCloseTimeout(ms: number): void {
     this.#closingMs = ms
   }
 

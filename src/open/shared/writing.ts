@@ -34,7 +34,7 @@ export async function writeForAll(
   locked.detach()
   // This may wait a long time for another machine's lease, which is why it takes the abort signal.
   await beginBackup(context, options.bucket, ending)
-  context.bucket?.limitClosing(HANDOVER_MS)
+  context.bucket?.setCloseTimeout(HANDOVER_MS)
   if (options.node !== undefined) await becomeNode(context, options.node, progressOptions)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {

@@ -87,8 +87,8 @@ export class RestrictedSession extends Session {
     return this.#whole.answer
   }
 
-  override takeAnswer(length: number): Uint8Array {
-    return this.#whole.takeAnswer(length)
+  override copyInlineResult(length: number): Uint8Array {
+    return this.#whole.copyInlineResult(length)
   }
 
   override refuseIfClosed(): void {

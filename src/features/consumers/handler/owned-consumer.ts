@@ -9,7 +9,11 @@ import { within } from '../../../base/loop/time.js'
 import { wait } from '../../../base/platform.js'
 import { withCallerStack } from '../../../base/rejection.js'
 import { strictMethods } from '../../../base/validate/arity.js'
-import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import {
+  formatFilters,
+  formatForInspect,
+  type InspectArguments,
+} from '../../../log/read/inspection.js'
 import { waitUpTo } from '../../../log/read/up-to.js'
 import type { Consumer } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
@@ -196,14 +200,14 @@ export class OwnedConsumer implements Consumer {
   [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { name, position, live } = this
-      const filters = shownFilters(this.#job.filters)
+      const filters = formatFilters(this.#job.filters)
       const { unfinished = 0, parked = 0 } = this.#running?.state.waiting ?? {}
       const paused = this.#running?.retries.isPaused ?? false
       const closed = this.#ownership.isClosing
       const active = closed || this.active ? undefined : false
       return { name, filters, active, position, live, unfinished, parked, paused, closed }
     }
-    return shown('Consumer', fieldsOf, inspecting)
+    return formatForInspect('Consumer', fieldsOf, inspecting)
   }
 }
 

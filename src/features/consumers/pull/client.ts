@@ -8,7 +8,7 @@ import { now, pid } from '../../../base/platform.js'
 import { optionalSignal, readFields } from '../../../base/validate/options.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { DataKeys } from '../../../log/personal/codec/envelope.js'
-import { allUses, bothUses, type KeyUse } from '../../../log/personal/read/key-use.js'
+import { allUses, combineUses, type KeyUse } from '../../../log/personal/read/key-use.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import { keyOfEvent } from '../../../log/read/event.js'
 import { refuseInvalidFilters } from '../../../log/read/query.js'
@@ -54,7 +54,7 @@ export async function createConsumer(
   refuseInvalidFilters(session, filters)
   if (info.readOnly) throw readOnly()
   if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
-  const durability = context.durability.ofDelivery(options.pull.durability)
+  const durability = context.durability.resolveForDelivery(options.pull.durability)
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
   const create = async (): Promise<void> => {
     await writer.call(options.due ? CREATE_TIMED : CREATE_CONSUMER, {
@@ -239,7 +239,7 @@ async function withSavedMessages(
   for (const { position } of failed) {
     const { erasedUpTo = Infinity, uses } = receptionsOf(context).get(name, position) ?? {}
     attempt.erasedUpTo = Math.min(attempt.erasedUpTo, erasedUpTo)
-    attempt.use = bothUses(attempt.use, uses === undefined ? 'anybody' : allUses.since(uses))
+    attempt.use = combineUses(attempt.use, uses === undefined ? 'anybody' : allUses.since(uses))
   }
   const events = await readEvents(
     context.session,

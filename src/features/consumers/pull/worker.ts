@@ -13,7 +13,11 @@ import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { nextTick, wait } from '../../../base/platform.js'
 import { strictMethods } from '../../../base/validate/arity.js'
 import { mayConfirmLater } from '../../../log/bucket-durability.js'
-import { type InspectArguments, shown, shownFilters } from '../../../log/read/inspection.js'
+import {
+  formatFilters,
+  formatForInspect,
+  type InspectArguments,
+} from '../../../log/read/inspection.js'
 import { waitUpTo } from '../../../log/read/up-to.js'
 import type { Consumer, RecordedEvent } from '../../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
@@ -368,10 +372,10 @@ export class Worker implements Consumer {
   [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
       const { name, active, position, live } = this
-      const [filters, closed] = [shownFilters(this.#job.filters), this.#task.isStopped]
+      const [filters, closed] = [formatFilters(this.#job.filters), this.#task.isStopped]
       return { name, filters, distribute: true, active, position, live, closed }
     }
-    return shown('Consumer', fieldsOf, inspecting)
+    return formatForInspect('Consumer', fieldsOf, inspecting)
   }
 }
 

@@ -191,7 +191,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   #until(isDone: () => boolean, signal?: AbortSignal): Promise<void> {
     const done = this.#waiters.add(isDone, signal)
-    this.#reader.follower.hurry(true)
+    this.#reader.follower.setUrgent(true)
     return done
   }
 
@@ -239,7 +239,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     if (this.state.waiting.size > 0 || this.timers !== undefined) this.#watchDueTimes(now)
     if (this.#waiters.size > 0) {
       this.#waiters.resolve((isDone) => isDone())
-      this.#reader.follower.hurry(this.#waiters.size > 0)
+      this.#reader.follower.setUrgent(this.#waiters.size > 0)
     }
     this.#reader.resumeIfRoom()
   }

@@ -52,7 +52,7 @@ function hasEncrypted(event: RecordedEvent, fields: readonly string[]): boolean 
 }
 
 /** Rejects if a filter on mixed fields would miss any event in a window. */
-export async function refuseMissed(
+export async function refuseIfEventsMissed(
   session: Session,
   mixed: readonly MixedField[],
   window: Window,

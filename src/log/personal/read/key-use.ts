@@ -9,13 +9,13 @@ import type { DataKey, DataKeys } from '../codec/envelope.js'
  */
 export type KeyUse = DataKey | 'anybody' | undefined
 
-export const bothUses = (one: KeyUse, other: KeyUse): KeyUse =>
+export const combineUses = (one: KeyUse, other: KeyUse): KeyUse =>
   one === undefined || other === undefined || one === other ? (one ?? other) : 'anybody'
 
 function useOfAll(keys: Iterable<DataKey> | undefined): KeyUse {
   let use: KeyUse
   for (const key of keys ?? []) {
-    use = bothUses(use, key)
+    use = combineUses(use, key)
     if (use === 'anybody') break
   }
   return use
@@ -95,7 +95,7 @@ export class HandlerAttempt {
   get use(): KeyUse {
     let use = this.#use
     if (this.#hasEnded) return use
-    for (const { keys } of this.#states ?? []) use = bothUses(use, useOfAll(keys))
+    for (const { keys } of this.#states ?? []) use = combineUses(use, useOfAll(keys))
     // A stray use may belong to another attempt, so it must not make its subject this attempt's only subject.
     const stray = strayUses.since(this.#straysBefore)
     return stray === undefined || stray === use ? use : 'anybody'
@@ -107,7 +107,7 @@ export class HandlerAttempt {
 
   add(use: KeyUse): void {
     if (this.#hasEnded) strayUses.add(use)
-    else this.#use = bothUses(this.#use, use)
+    else this.#use = combineUses(this.#use, use)
   }
 
   watch(state: LiveKeys): void {

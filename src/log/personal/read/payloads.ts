@@ -92,7 +92,12 @@ export function decryptedPayload(
 }
 
 /** Whether a key decrypts the envelope of an event. */
-export function opensAt(batch: EventBatch, row: number, event: EventNames, key: DataKey): boolean {
+export function decryptsAt(
+  batch: EventBatch,
+  row: number,
+  event: EventNames,
+  key: DataKey,
+): boolean {
   const { bytes, from, to } = envelopeAt(batch, row)
   return key.decrypt(bytes, from, to, event) !== undefined
 }

@@ -37,7 +37,7 @@ const isFlat = (payload: unknown): payload is Record<string, unknown> =>
   Object.values(payload).every((value) => Object(value) !== value)
 
 /** The values that the conditions of one append look for. */
-export class SoughtValues {
+export class ConditionValues {
   readonly #declarations: KnownDeclarations | undefined
   #filters: readonly CheckedFilter[] = NO_FILTERS
   /** The tests, keyed by the field's path. They are built on demand, because a schema usually changes nothing. */
