@@ -21,6 +21,7 @@ import { retentionOf } from './features/deletion/retention.js'
 import { acceptVault } from './features/encryption/accept-vault.js'
 import { stopEncrypting } from './features/encryption/declaring.js'
 import { erase, rewrap } from './features/encryption/erase.js'
+import { whileImporting } from './features/encryption/loosening.js'
 import { projectInto } from './features/external-projections/projection.js'
 import { execute } from './features/folds/commands/execute.js'
 import { load } from './features/folds/load.js'
@@ -1381,7 +1382,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     options?: TransferOptions,
   ): Promise<Transferred> {
     const context = Store.#contextOf(this, 'import')
-    return await importEvents(context, importSource(source), importOptions(options))
+    const [items, checked] = [importSource(source), importOptions(options)]
+    return await whileImporting(context, () => importEvents(context, items, checked))
   }
 
   /**

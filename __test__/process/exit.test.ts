@@ -270,6 +270,22 @@ describe('the garbage collector', () => {
     expect(ended).toMatchObject({ code: 0, stderr: '' })
   })
 
+  test('does not collect a store while it opens and records its declaration', async () => {
+    const ended = await run(
+      `const [vault, keys] = [await Store.memory(), Buffer.alloc(32, 1).toString('base64')]
+      const collecting = setInterval(globalThis.gc, 0)
+      for (let i = 0; i < 10; i++) {
+        const personal = { registered: { subject: 'entity', except: ['field' + i] } }
+        await (await Store.open(process.argv[1], { encryption: { keys, vault, personal } })).close()
+      }
+      clearInterval(collecting)
+      console.log('opened')`,
+      [temporaryFolder()],
+      ['--expose-gc'],
+    )
+    expect(ended).toMatchObject({ code: 0, stdout: 'opened\n' })
+  })
+
   test('frees stores that are closed', { tags: 'slow' }, async () => {
     const ended = await run(
       `for (let i = 0; i < 200; i++) {

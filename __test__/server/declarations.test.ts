@@ -5,12 +5,13 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import sqlite from 'node-sqlite3-wasm'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
+import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { projectInto } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
-import { nodeOf } from '../cluster/nodes.js'
+import { gate, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import {
   declaringStore,
@@ -229,6 +230,92 @@ describe('a new release changes a field that the old one filters on', () => {
     await next.append(inTown('Hull'))
     for (let position = 1; position <= 3000; position++)
       expect((await events.next()).value?.position).toBe(position)
+  })
+
+  describe('while a new clear field is checked', () => {
+    allowWarnings('TETRALOG_DECLARATION')
+    const SECRET_CITY = { shipped: { subject: 'entity' } }
+    const other = { entity: 'other', fact: 'shipped', payload: { street: 'Lane 1' } }
+    const counter = { initial: () => 0, apply: (count: number) => count + 1 }
+
+    /** Holds back the requests for a subject's key. */
+    function holdKey(method: 'fetch' | 'provide', subject: string) {
+      const [reached, held, original] = [gate(), gate(), KeyCache.prototype[method]]
+      const spy = vi.spyOn(KeyCache.prototype, method).mockImplementation(async function (
+        this: KeyCache,
+        subjects,
+      ) {
+        if (subjects.includes(subject)) {
+          reached.resolve()
+          await held.promise
+        }
+        return original.call(this, subjects)
+      })
+      onTestFinished(() => {
+        held.resolve()
+        spy.mockRestore()
+      })
+      return { reached: reached.promise, release: held.resolve }
+    }
+
+    test('an event of a release that ends meanwhile is noticed', async () => {
+      const { connect } = await releases()
+      await using old = await connect(SECRET_CITY)
+      await old.append(other)
+      const key = holdKey('fetch', 'other')
+      const opening = connect(OLD)
+      await key.reached
+      await old.append(event)
+      await old.close()
+      key.release()
+      await using next = await opening
+      await expect(next.query(match).count()).rejects.toThrow(MISSES)
+    })
+
+    test('an append that was packed before the new version is noticed', async () => {
+      const { connect } = await releases()
+      await using old = await connect(SECRET_CITY)
+      const key = holdKey('provide', 'e')
+      const appending = old.append(event)
+      await key.reached
+      await using next = await connect(OLD)
+      key.release()
+      await appending
+      await vi.waitFor(() => expect(next.query(match).count()).rejects.toThrow(MISSES), 20_000)
+    })
+
+    test('an undeletion outdates the check that is running', async () => {
+      const { connect } = await releases()
+      await using old = await connect(SECRET_CITY)
+      await old.append([event, { ...other, entity: 'oldest' }, ...Array(1500).fill(other)])
+      const { id } = await old.delete('e')
+      await old.close()
+      const key = holdKey('fetch', 'oldest')
+      await using next = await connect(OLD)
+      await key.reached
+      await next.undelete(id as string)
+      key.release()
+      await expect(next.load(counter, [match])).rejects.toThrow(MISSES)
+    })
+
+    test('other processes stop waiting if the checking one has ended, and learn the result later', {
+      tags: 'slow',
+    }, async () => {
+      const [path, vault] = [temporaryFolder(), await memoryVault()]
+      const open = (facts: object) =>
+        openStore(path, { encryption: { keys, vault, personal: facts as never } })
+      const old = await open(SECRET_CITY)
+      await old.append([{ ...other, entity: 'oldest' }, ...Array(1500).fill(other)])
+      await old.close()
+      const key = holdKey('fetch', 'oldest')
+      const closed = (await open(OLD)).close()
+      key.release()
+      await closed
+      await using reader = await Store.open(path, { readOnly: true })
+      await expect(reader.load(counter, [match])).rejects.toThrow(/cannot be used here yet/)
+      await open(OLD)
+      await vi.waitFor(() => reader.load(counter, [match]), 20_000)
+    })
   })
 
   test('the restart of a release that does not know a new clear field stops nobody', async () => {

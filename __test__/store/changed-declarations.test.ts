@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
-import { releases } from '../helpers/encryption.js'
-import { positions, temporaryFolder } from '../helpers/stores.js'
+import { keys, memoryVault, releases } from '../helpers/encryption.js'
+import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const fact = 'registered'
@@ -314,6 +314,85 @@ test('a fact that is no longer encrypted is refused in filters until its envelop
   await store.compact()
   await store.stopEncrypting(fact)
   expect(await store.append(ADA, { unless: { match } })).toMatchObject({ count: 1 })
+})
+
+describe('encrypted values that the first check could not see', () => {
+  allowWarnings('TETRALOG_DECLARATION')
+  const expectRefused = (store: Store, filter = match) =>
+    expect((async () => store.append([], { unless: { match: filter } }))()).rejects.toThrow(MISSES)
+
+  test('are noticed after an undeletion, and a rule that misses them is a problem', async () => {
+    allowWarnings('TETRALOG_RETENTION_FAILED')
+    const open = await releases()
+    const older = await open(SECRET)
+    await older.append([ADA, OTHER])
+    const [other, ada] = [await older.delete('user:2'), await older.delete('user:1')]
+    const store = await open(CLEAR)
+    await store.undelete(other.id as string)
+    await store.append([], { unless: { match } })
+    await store.retention.set({ name: 'rule', match, maxAgeMs: 1000 })
+    await store.undelete(ada.id as string)
+    await expectRefused(store)
+    await expect
+      .poll(async () => JSON.stringify(await store.problems()), { timeout: 20_000 })
+      .toMatch(/retention rule 'rule'.*'handle' encrypted/)
+  })
+
+  test.each(['before', 'after'])(
+    'are noticed if they are imported %s the declaration',
+    async (when) => {
+      const [vault, file, path] = [
+        await memoryVault(),
+        join(temporaryFolder(), 'all.ndjson'),
+        temporaryFolder(),
+      ]
+      const open = (folder: string, personal: object) =>
+        openStore(folder, { encryption: { keys, vault, personal } } as never)
+      const source = await open(temporaryFolder(), SECRET)
+      await source.append(ADA)
+      await source.export(file)
+      let store = await open(path, when === 'before' ? {} : CLEAR)
+      await store.import(file)
+      if (when === 'before') {
+        await store.close()
+        store = await open(path, CLEAR)
+      }
+      await expectRefused(store)
+    },
+  )
+
+  test('are noticed if formerly comes a release after the new name', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append(ADA)
+    await open(declared({ except: ['nick'] }))
+    const store = await open(declared({ except: ['nick'], formerly: { nick: 'handle' } }))
+    await expectRefused(store, { fact, payload: { nick: 'ada' } } as never)
+  })
+})
+
+test('an older release cannot encrypt a new clear field that a consumer filters on', async () => {
+  allowWarnings('TETRALOG_DECLARATION')
+  const open = await releases()
+  await open(SECRET)
+  await (await open(CLEAR)).consumers.create('pull', match)
+  const older = await open(SECRET)
+  await expect(older.append(ADA)).rejects.toThrow(/the consumer 'pull' filters on/)
+  expect(await older.append(OTHER)).toMatchObject({ lastPosition: 0 })
+})
+
+test('stopEncrypting() changes nothing for a field that was added or renamed in the clear', async () => {
+  const open = await releases()
+  await (await open(SECRET)).append(OTHER)
+  await (await open(CLEAR)).append(ADA)
+  const nick = { fact, payload: { nick: 'ada' } }
+  const renamed = await open(declared({ except: ['nick'], formerly: { nick: 'handle' } }))
+  await renamed.append({ ...ADA, ...nick })
+  const store = await open()
+  await store.stopEncrypting(fact)
+  for (const filter of [match, nick]) {
+    expect(await store.query(filter).count()).toBe(2)
+    await expect(store.append([], { unless: { match: filter } })).rejects.toMatchObject(FAILED)
+  }
 })
 
 describe('a changed subject', () => {

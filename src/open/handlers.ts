@@ -168,7 +168,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(deletionCalls.DELETE_V2, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
   handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
-  handleOnce(deletionCalls.UNDELETE, undeleteHere),
+  handleOnce(deletionCalls.UNDELETE, (context, ...args) =>
+    context.declaration.whileUndeleting(() => undeleteHere(context, ...args)),
+  ),
   handle(deletionCalls.READ_UNPURGED, unpurgedHere),
   handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {
     const compacted = await compactHere(context, compaction, call)

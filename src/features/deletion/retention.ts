@@ -2,7 +2,7 @@
 // expires.
 
 import { isDeepStrictEqual } from 'node:util'
-import { fromNative, isOutdatedDecision, isStateLost } from '../../base/errors.js'
+import { fromNative, invalidArgument, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, Task, type TaskStatus } from '../../base/loop/task.js'
 import type { Time } from '../../base/loop/time.js'
@@ -266,7 +266,10 @@ export class RetentionRules {
         for (const rule of rules) {
           pause = Math.min(pause ?? Number.POSITIVE_INFINITY, intervalOf(rule))
           const task = `apply the retention rule '${rule.name}'`
-          await run(task, () => this.#mutex.run(() => this.#apply(rule, isOutdated)))
+          await run(task, async () => {
+            await this.#mutex.run(() => this.#apply(rule, isOutdated))
+            this.#refuseIfEncrypted(rule)
+          })
           if (this.#failing.has(task)) pause = Math.min(pause, RETRY_MS)
         }
       }
@@ -288,6 +291,14 @@ export class RetentionRules {
     // The interval counts from the start of this run. A slow run is followed by an equally long pause, so rules take at
     // most half the time.
     return isOutdated() ? FIRST_RUN_MS : Math.max((pause ?? Infinity) - took, took)
+  }
+
+  /** Encrypted values can turn up after a rule was set, as through an import. The rule would keep those events for ever. */
+  #refuseIfEncrypted({ match }: CheckedRule): void {
+    const field = this.#session.personal?.encryptedFieldOf(match)
+    if (field === undefined) return
+    const problem = `misses the events that have '${field}' encrypted. Change the rule, or delete those events`
+    throw invalidArgument('rule.match', problem)
   }
 
   /** Applies one rule. A background run passes `isOutdated`, pauses between steps, and stops when the rules change. */

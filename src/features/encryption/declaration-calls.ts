@@ -10,6 +10,8 @@ export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
   /** Whether the findings account for all stored events. Earlier releases read only the newest events. */
   readonly isChecked?: boolean
+  /** The history's `checkEpoch` when the check began that has found `clear`. */
+  readonly checkEpoch?: number
 }
 
 export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {

@@ -3,6 +3,7 @@
 
 import { describe } from '../../base/describe.js'
 import {
+  afterAppend,
   hasCode,
   invalidArgument,
   isOutdatedDecision,
@@ -10,6 +11,7 @@ import {
   limitExceeded,
 } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
+import { Task } from '../../base/loop/task.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import type { WriterContext } from '../../log/context.js'
 import { appendAsWriter } from '../../log/own-append.js'
@@ -28,6 +30,7 @@ import { checkFirstEncrypted } from './tightening.js'
 export const DECLARATION = 'personal'
 /** Every client receives the history when it connects. */
 const MAX_BYTES = 1 << 20
+const RELOAD_MS = 100
 
 export interface DeclaringContext {
   readonly declaration: DeclarationRecord
@@ -64,6 +67,32 @@ export class DeclarationRecord {
   async open(): Promise<void> {
     await this.reload()
     this.#noteEnforced()
+    if (this.#context().info.readOnly) this.#reloadWhileUnchecked()
+  }
+
+  /** No writer tells a read-only store that a check has ended, and its filters wait for that. */
+  #reloadWhileUnchecked(): void {
+    const { session, queue } = this.#context()
+    const task = new Task({ keeps: 'nothing', backoff: [RELOAD_MS, 30_000], isPatient: true })
+    queue.declarations.watch(() => task.wake())
+    void task.run(async () => {
+      if (session.closed || this.#history.unchecked.length === 0) return Number.POSITIVE_INFINITY
+      await this.reload()
+      return RELOAD_MS
+    })
+  }
+
+  /** Runs an undeletion. No check has seen the deleted events, so the fields that are assumed clear are checked again. */
+  async whileUndeleting<T>(undelete: () => Promise<T>): Promise<T> {
+    const outdateChecks = async (): Promise<void> => {
+      const outdated = this.#history.assumedClear
+      if (outdated.length > 0) await this.declare({ facts: {}, outdated })
+    }
+    // The first record is for a crash. The second outdates the checks that began before the events were back.
+    await outdateChecks()
+    const result = await undelete()
+    await outdateChecks().catch((error: unknown) => Promise.reject(afterAppend(error)))
+    return result
   }
 
   /** Passes the stored history to this thread's appends and reads, to the other threads, and to all clients. */
@@ -80,15 +109,23 @@ export class DeclarationRecord {
     })
   }
 
-  async declare({ facts: given, isChecked, ...findings }: DeclareRequest): Promise<void> {
-    for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked'] as const) {
+  async declare({
+    facts: given,
+    isChecked,
+    checkEpoch,
+    ...findings
+  }: DeclareRequest): Promise<void> {
+    for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked', 'outdated'] as const) {
       const fields = findings[kind] ?? []
       if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
       for (const one of fields) checkStrings(one, kind)
     }
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
     await this.#change(
-      (history) => history.declaring(facts, isChecked === true).withFindings(findings),
+      (history) =>
+        history
+          .declaring(facts, isChecked === true)
+          .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
     if (context.info.isNode) return

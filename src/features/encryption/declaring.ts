@@ -7,8 +7,9 @@ import { wellFormed } from '../../base/validate/text.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
+import type { FactField, FieldFindings } from '../../log/personal/read/declaration-history.js'
 import { clearNames } from '../../log/personal/read/declarations.js'
+import { newestPosition } from '../../log/read/session.js'
 import {
   ARGUMENT,
   DECLARE_PERSONAL,
@@ -16,8 +17,8 @@ import {
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
 import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
-import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
-import { checkTightening } from './tightening.js'
+import { checkInBackground, checkLateEvents, checkLoosening, fieldsToRecheck } from './loosening.js'
+import { checkFirstEncrypted, checkTightening } from './tightening.js'
 
 /**
  * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
@@ -34,7 +35,10 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   warnOfNewerVersions(store)
   recordContestedFields(store)
   if (!store.maySaveState || store.info.readOnly) return
-  if (session.keys !== undefined) checkInBackground(store)
+  if (session.keys !== undefined) {
+    checkInBackground(store)
+    checkOvertakenAppends(store)
+  }
   if (own.size === 0) return
   const text =
     'The store has not recorded its declaration of personal data, so other processes may store plaintext. It will try again:'
@@ -44,17 +48,23 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     warning: { code: CODE, text },
     listedIn: session.health.failingTasks,
   })
-  let findings: FieldFindings | undefined
+  let checked: { readonly head: number; readonly findings: FieldFindings } | undefined
   let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
       if (!needsRecheck && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
-      findings ??= await checkLoosening(store)
+      checked ??= { head: await newestPosition(session), findings: await checkLoosening(store) }
+      const { head, findings } = checked
       const facts = Object.fromEntries(own)
       await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
-      findings = undefined
+      // Another process may have appended during the check, and ended before it learnt of this version.
+      const { assumedClear } = history.declaring(own, true).withFindings(findings)
+      const added = without(assumedClear, history.assumedClear)
+      if (added.length > 0 && (await newestPosition(session)) > head)
+        await checkLateEvents(store, added)
+      checked = undefined
       needsRecheck = false
     } catch (error) {
       if (session.closed) task.stop()
@@ -76,11 +86,38 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   void task.run(record, pauseMs)
 }
 
+const without = (all: readonly FactField[], known: readonly FactField[]): FactField[] =>
+  all.filter(([fact, field]) => !known.some((one) => one[0] === fact && one[1] === field))
+
+/**
+ * Whenever a field becomes contested, checks the appends that this process has packed before it knew that. They may
+ * encrypt the field without having recorded it.
+ */
+function checkOvertakenAppends(store: StoreContext): void {
+  const { queue, session } = store
+  const contested = () =>
+    [...queue.declarations.contested].flatMap(([fact, fields]) =>
+      fields.map((one) => [fact, one] as const),
+    )
+  let known = contested()
+  queue.declarations.watch(() => {
+    const added = without(contested(), known)
+    known = contested()
+    if (added.length === 0 || queue.sequence === 0 || session.closed) return
+    // Losing the writer or the vault must not fail anything else.
+    queue
+      .settledBefore(queue.sequence)
+      .then(() => checkLateEvents(store, added))
+      .catch(() => {})
+  })
+}
+
 /**
  * Makes this process tell the writer before it encrypts a field that another version leaves clear. From then on,
  * filters on that field are refused.
  */
-function recordContestedFields({ queue, writer, maySaveState }: StoreContext): void {
+function recordContestedFields(store: StoreContext): void {
+  const { queue, writer, maySaveState } = store
   queue.declarations.onContested = async (found) => {
     const [[fact, field], { history }] = [found, queue.declarations]
     const newest = history.versionsOf(fact).at(-1)
@@ -89,7 +126,10 @@ function recordContestedFields({ queue, writer, maySaveState }: StoreContext): v
         // An earlier release cannot record it. That is harmless as long as no filter relies on the record.
         if (!isUnknownCall(error) || history.trackedFieldsOf(fact).includes(field)) throw error
       })
-    if (maySaveState) return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })
+    if (maySaveState) {
+      await checkFirstEncrypted(store, found)
+      return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })
+    }
     throw invalidArgument(
       `${memberPath(ARGUMENT, [fact])}.except`,
       `lacks '${field}', which the store's declaration leaves clear. Filters of other processes would miss this event, and this token may not tell the store so: list the field in except, or leave it out of the event`,

@@ -3,7 +3,8 @@
 // read. If there are more, or a read fails, the name is recorded as *unchecked*, and all events are read in the
 // background.
 
-import { invalidArgument } from '../../base/errors.js'
+import { isUnknownCall } from '../../base/error-data.js'
+import { afterAppend, invalidArgument } from '../../base/errors.js'
 import { isTemporary, Task } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
@@ -41,13 +42,18 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
   for (const [fact, given] of own) {
     const newest = history.latestVersionsOf(fact).at(-1)
     const isKnown = newest !== undefined && history.includes(new Map([[fact, given]]))
-    if (isKnown || history.versionsOf(fact).length === 0) continue
+    if (isKnown || given.except.length === 0) continue
+    // Before its first declaration, a fact has envelopes only from an import or the option `encrypt`.
+    const isFirst = history.versionsOf(fact).length === 0
+    if (isFirst && !(await hasRecentEnvelopes(session, fact).catch(() => false))) continue
     const declared = history.withKnownNames(fact, given)
     const isAmong = (names: readonly string[], field: string) =>
       namesOf(declared, field).some((name) => names.includes(name))
     for (const field of declared.except) {
-      if (newest && isAmong(clearNames(newest), field)) continue
-      const names = namesOf(declared, field)
+      const names = namesOf(declared, field).filter(
+        (name) => !(newest && clearNames(newest).includes(name)),
+      )
+      if (names.length === 0) continue
       const wasSearchable = newest !== undefined && isAmong(searchableNames(newest), field)
       const found = await checkNewest(session, fact, names).catch((error: unknown) => {
         if (session.closed || (wasSearchable && isTemporary(error))) throw error
@@ -87,6 +93,54 @@ export function fieldsToRecheck(history: DeclarationHistory, own: Declarations):
       )
       .map((field) => [fact, field] as const)
   })
+}
+
+async function hasRecentEnvelopes(session: Session, fact: string): Promise<boolean> {
+  const window = { backwards: true, decrypt: false, limit: EVENTS_AT_START }
+  for await (const { subject } of new LogQuery(session, [{ fact: [fact] }], window))
+    if (subject !== undefined) return true
+  return false
+}
+
+/**
+ * Records the fields that any of the newest events have encrypted. This finds the events that were packed under the
+ * earlier history, and stored after the check that preceded a new version.
+ */
+export async function checkLateEvents(
+  { session, writer }: StoreContext,
+  fields: readonly FactField[],
+): Promise<void> {
+  for (const one of fields) {
+    const found = await checkNewest(session, one[0], [one[1]]).catch(() => 'failed')
+    if (found === 'encrypted' || found === 'failed')
+      await writer.call(DECLARE_PERSONAL, {
+        facts: {},
+        [found === 'failed' ? 'outdated' : 'encrypted']: [one],
+      })
+  }
+}
+
+/**
+ * Runs an import. If its envelopes lack clear fields, they may have those encrypted, so the stored events are checked
+ * again.
+ */
+export async function whileImporting<T>(store: StoreContext, work: () => Promise<T>): Promise<T> {
+  const { absentFromCopies } = store.queue.declarations
+  const outdateChecks = async (): Promise<void> => {
+    const outdated = [...absentFromCopies].flatMap(([fact, names]) =>
+      [...names].map((name) => [fact, name] as const),
+    )
+    if (outdated.length > 0 && store.maySaveState)
+      await store.writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
+  }
+  const result = await work().catch(async (error: unknown) => {
+    await outdateChecks().catch(() => {})
+    throw error
+  })
+  await outdateChecks().catch(
+    (error: unknown) => isUnknownCall(error) || Promise.reject(afterAppend(error)),
+  )
+  return result
 }
 
 async function checkNewest(
@@ -141,9 +195,14 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
   const check = async (one: FactField): Promise<void> => {
     current = { one, reading: new AbortController() }
     const { signal } = current.reading
+    const { checkEpoch } = declarations.history
     try {
       const found = await isEncrypted(session, one[0], [one[1]], { signal })
-      await writer.call(DECLARE_PERSONAL, { facts: {}, [found ? 'encrypted' : 'clear']: [one] })
+      await writer.call(DECLARE_PERSONAL, {
+        facts: {},
+        [found ? 'encrypted' : 'clear']: [one],
+        checkEpoch,
+      })
       if (found) warnOfLoosened(one)
     } catch (error) {
       if (session.closed) task.stop()
@@ -152,17 +211,18 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
   }
   const checkAll = async (): Promise<number> => {
     const errors: unknown[] = []
-    declarations.hasCheckFailed = false
+    declarations.checker = 'self'
     for (const one of declarations.history.unchecked)
       if (isUnchecked(one)) await check(one).catch((error: unknown) => errors.push(error))
-    declarations.hasCheckFailed = errors.length > 0
-    if (errors.length > 0) throw errors[0]
-    return Number.POSITIVE_INFINITY
+    if (errors.length === 0) return Number.POSITIVE_INFINITY
+    declarations.checker = 'failed'
+    throw errors[0]
   }
   declarations.watch(() => {
     // Another process may have finished first.
     if (current !== undefined && !isUnchecked(current.one)) current.reading.abort()
     if (declarations.history.unchecked.length > 0) task.wake()
   })
+  declarations.checker = 'self'
   void task.run(checkAll)
 }

@@ -37,16 +37,17 @@ export interface RawEvent {
 }
 
 /**
- * `declared` has the accepted versions of the fact's declaration, and `event` is the event's name in error messages.
+ * Returns the names of the clear fields. `declared` has the accepted versions of the fact's declaration, and `event` is
+ * the event's name in error messages.
  */
 export function checkEnvelope(
   { contentType, payload }: RawEvent,
   declared: readonly DeclaredFact[] | undefined,
   event: string,
-): void {
+): string[] {
   // Programs written for earlier releases may append arbitrary bytes with this type, so that is an error only for
   // declared facts.
-  if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return
+  if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return []
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}
   if (envelope === undefined || subjectOf(envelope, 0, envelope.length) === undefined) {
     throw invalidArgument(
@@ -54,11 +55,13 @@ export function checkEnvelope(
       `is not an envelope, but has the content type '${contentType}'. To copy an encrypted event, pass event.bytes() as the payload. To append plaintext, leave the content type out`,
     )
   }
-  const exposed = declared && Object.keys(clear).find((name) => !isClearIn(declared, name))
+  const names = Object.keys(clear)
+  const exposed = declared && names.find((name) => !isClearIn(declared, name))
   if (exposed !== undefined) {
     const problem = `has the field '${exposed}' in the clear, but the declaration of its fact does not list that in except`
     throw invalidArgument(`${event}.payload`, problem)
   }
+  return names
 }
 
 const isClearIn = (declared: readonly DeclaredFact[], name: string): boolean =>

@@ -38,6 +38,8 @@ export interface FieldFindings {
    * Fields to track. Some version encrypts them, but the other findings account for all stored events that have them.
    */
   readonly tracked?: readonly FactField[]
+  /** Events that no check has seen may have them encrypted, as after an import. This outdates the checks that are running. */
+  readonly outdated?: readonly FactField[]
 }
 
 const ENDED = -1
@@ -56,6 +58,8 @@ export class DeclarationHistory {
   readonly text: string
   /** The declarations that apply to a process which does not declare a fact itself. */
   readonly inForce: Declarations
+  /** Counts how often checks were outdated. A check proves nothing if this has changed since it began. */
+  readonly checkEpoch: number
   readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
   /**
@@ -69,14 +73,17 @@ export class DeclarationHistory {
       revision = 0,
       facts = [],
       tracked = [],
+      checkEpoch = 0,
     } = (text === '' ? {} : parseJson(text)) as {
       revision?: number
       tracked?: FactField[]
+      checkEpoch?: number
       facts?: [string, FactHistory][]
     }
     this.text = text
     this.#revision = revision
     this.#tracked = tracked
+    this.checkEpoch = checkEpoch
     this.#facts = new Map(facts)
     this.inForce = new Map(
       facts.flatMap(([fact, { versions, current }]) =>
@@ -105,6 +112,11 @@ export class DeclarationHistory {
     return current < 0 ? [] : versions.slice(Math.min(retired, current))
   }
 
+  /** The newest version, with the former names that any version has declared. The fact must have been declared. */
+  newestOf(fact: string): DeclaredFact {
+    return this.withKnownNames(fact, this.versionsOf(fact).at(-1) as DeclaredFact)
+  }
+
   /** The version that was declared last, and all newer ones. There are several after a rollback. */
   latestVersionsOf(fact: string): readonly DeclaredFact[] {
     const { versions = [], current = ENDED } = this.#facts.get(fact) ?? {}
@@ -120,14 +132,22 @@ export class DeclarationHistory {
     return this.#facts.get(fact)?.encrypted ?? []
   }
 
-  /**
-   * The clear fields, of all facts in force, that older events may have encrypted, because those have not been read
-   * yet.
-   */
+  /** The clear fields that stored events may have encrypted, because those events have not been read yet. */
   get unchecked(): FactField[] {
-    return [...this.inForce.keys()].flatMap((fact) =>
-      (this.#facts.get(fact)?.unchecked ?? []).map((field) => [fact, field] as const),
+    return [...this.#facts].flatMap(([fact, { unchecked = [] }]) =>
+      this.mayHaveEnvelopes(fact) ? unchecked.map((field) => [fact, field] as const) : [],
     )
+  }
+
+  /** The fields that one version leaves clear and another encrypts, and that no event is known to have encrypted. */
+  get assumedClear(): FactField[] {
+    return this.facts.flatMap((fact) => {
+      const lists = this.versionsOf(fact).map(clearNames)
+      return [...new Set(lists.flat())]
+        .filter((name) => !lists.every((list) => list.includes(name)))
+        .filter((name) => !this.encryptedFieldsOf(fact).includes(name))
+        .map((name) => [fact, name] as const)
+    })
   }
 
   /**
@@ -206,6 +226,7 @@ export class DeclarationHistory {
     unchecked = [],
     clear = [],
     tracked = [],
+    outdated = [],
   }: FieldFindings): DeclarationHistory {
     return this.#with(
       [...this.#facts].map(([fact, before]) => {
@@ -213,7 +234,7 @@ export class DeclarationHistory {
           list.flatMap(([one, field]) => (one === fact ? [field] : []))
         const found = new Set([...(before.encrypted ?? []), ...fieldsIn(encrypted)])
         const stillUnchecked = [
-          ...new Set([...(before.unchecked ?? []), ...fieldsIn(unchecked)]),
+          ...new Set([...(before.unchecked ?? []), ...fieldsIn([...unchecked, ...outdated])]),
         ].filter((field) => !found.has(field) && !fieldsIn(clear).includes(field))
         const changes = {
           ...(found.size > 0 && { encrypted: [...found] }),
@@ -222,6 +243,7 @@ export class DeclarationHistory {
         return [fact, changes]
       }),
       [...this.#tracked, ...tracked],
+      this.checkEpoch + Number(outdated.length > 0),
     )
   }
 
@@ -235,19 +257,22 @@ export class DeclarationHistory {
   #with(
     given: readonly [string, Partial<FactHistory>][],
     fields: readonly FactField[],
+    checkEpoch = this.checkEpoch,
   ): DeclarationHistory {
     const tracked = [...new Map(fields.map((one) => [stringifyJson(one), one])).values()]
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
     )
     const isSame = changes.every(([fact, next]) => isDeepStrictEqual(this.#facts.get(fact), next))
-    if (isSame && isDeepStrictEqual(tracked, this.#tracked)) return this
+    if (isSame && isDeepStrictEqual(tracked, this.#tracked) && checkEpoch === this.checkEpoch)
+      return this
     const facts = [...new Map([...this.#facts, ...changes])]
     return new DeclarationHistory(
       stringifyJson({
         revision: this.#revision + 1,
         facts,
         ...(tracked.length > 0 && { tracked }),
+        ...(checkEpoch > 0 && { checkEpoch }),
       }),
     )
   }

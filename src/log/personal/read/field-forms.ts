@@ -50,8 +50,8 @@ function formsOfDeclared(
   const clear = [...clearNames(declared), ...clearNames(history.tightened(fact, own ?? declared))]
   const mixed = mixedFieldsOf(history, fact, own ?? declared, own !== undefined)
   const searchable = searchableNames(declared)
-  const trusted = clearInNewest(history, fact)
-  const unchecked = history.unchecked.flatMap(([one, field]) => (one === fact ? [field] : []))
+  const trusted = history.inForce.has(fact) ? clearInNewest(history, fact) : []
+  const formOfClear = formsOfClear(history, fact)
   const tracked = history.trackedFieldsOf(fact)
   return (field, trustsNewest) => {
     const isTrusted = trustsNewest
@@ -64,20 +64,26 @@ function formsOfDeclared(
       if (mixed.has(field)) return 'mixed'
       if (isEncrypted) return 'encrypted'
     }
-    return unchecked.includes(field) ? 'unchecked' : 'clear'
+    return formOfClear(field)
   }
+}
+
+function formsOfClear(history: DeclarationHistory, fact: string): (field: string) => FieldForm {
+  const unchecked = history.unchecked.flatMap(([one, field]) => (one === fact ? [field] : []))
+  return (field) => (unchecked.includes(field) ? 'unchecked' : 'clear')
 }
 
 /** Returns the names that the newest version leaves clear, and that no event is known to have encrypted. */
 function clearInNewest(history: DeclarationHistory, fact: string): readonly string[] {
-  if (!history.inForce.has(fact)) return []
   const newest = history.versionsOf(fact).at(-1) as DeclaredFact
   const mixed = mixedFieldsOf(history, fact, newest, false)
-  return clearNames(history.withKnownNames(fact, newest)).filter((name) => !mixed.has(name))
+  return clearNames(history.newestOf(fact)).filter((name) => !mixed.has(name))
 }
 
-/** After `stopEncrypting()`, new events are plaintext, so a field is mixed unless every version left it clear. */
+/** After `stopEncrypting()`, new events are plaintext, so a field is mixed unless the older events have it clear too. */
 function formsOfEnded(history: DeclarationHistory, fact: string): FormOf {
-  const lists = history.versionsOf(fact).map((one) => clearNames(history.withKnownNames(fact, one)))
-  return (field) => (lists.every((list) => list.includes(field)) ? 'clear' : 'mixed')
+  const searchable = history.versionsOf(fact).flatMap(searchableNames)
+  const clear = clearInNewest(history, fact).filter((name) => !searchable.includes(name))
+  const formOfClear = formsOfClear(history, fact)
+  return (field) => (clear.includes(field) ? formOfClear(field) : 'mixed')
 }

@@ -2,13 +2,15 @@
 // declarations of all other facts. The stored declarations can change at any time.
 
 import { closed, invalidArgument } from '../../../base/errors.js'
-import { wait } from '../../../base/platform.js'
+import { now, wait } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
-import { clearNames, type Declarations } from './declarations.js'
+import { clearNames, type Declarations, type DeclaredFact, namesOf } from './declarations.js'
 import { type BlindIndex, PersonalData } from './personal-data.js'
 
 const POLL_MS = 20
+/** How long calls wait for a check in another process. That process may have ended, and an append holds up later ones. */
+const OTHERS_CHECK_MS = 5000
 
 export class KnownDeclarations {
   history = new DeclarationHistory()
@@ -39,10 +41,14 @@ export class KnownDeclarations {
    * promise, and is refused if the promise rejects.
    */
   onContested: ((found: FactField) => Promise<void>) | undefined
-  /** Whether this process's last attempt to check the stored events for a field has failed. */
-  hasCheckFailed = false
+  /** The clear fields that envelopes lacked which this store has appended without encrypting them itself, by fact. */
+  readonly absentFromCopies = new Map<string, Set<string>>()
+  /** Who checks the stored events for unchecked fields. `failed` means that this process's last attempt has failed. */
+  checker: 'others' | 'self' | 'failed' = 'others'
   isClosing = false
   #index: BlindIndex | undefined
+  /** When this process learnt of the check that is running. */
+  #uncheckedSince = 0
   readonly #listeners = new Set<() => void>()
 
   /** Only a store with keys has an `index`. */
@@ -55,10 +61,22 @@ export class KnownDeclarations {
   /** Replaces the history by the writer's copy. The listeners are called even if it is unchanged. */
   setHistory(text: string): void {
     if (text !== this.history.text) {
+      if (this.history.unchecked.length === 0) this.#uncheckedSince = now()
       this.history = new DeclarationHistory(text)
       this.#update()
     }
     for (const listener of this.#listeners) listener()
+  }
+
+  /** Notes an envelope that is appended as it is. It may have encrypted any clear field that is not among `present`. */
+  noteCopy(fact: string, declared: DeclaredFact, present: readonly string[]): void {
+    this.hasCopiedEnvelopes = true
+    for (const field of declared.except) {
+      const names = namesOf(declared, field)
+      if (names.some((name) => present.includes(name))) continue
+      const absent = this.absentFromCopies.get(fact) ?? new Set()
+      for (const name of names) this.absentFromCopies.set(fact, absent.add(name))
+    }
   }
 
   /** Calls back when the history has changed, or comes from another writer. Returns a function that unsubscribes. */
@@ -69,14 +87,18 @@ export class KnownDeclarations {
 
   /**
    * Waits until the stored events have been checked for all unchecked fields in the filters. Rejects if the check
-   * fails, or shows that the filters would miss events.
+   * fails, takes too long in another process, or shows that the filters would miss events.
    */
   async whenChecked(
     filters: readonly CheckedFilter[],
     argument: string,
     signal?: AbortSignal,
   ): Promise<void> {
-    while (this.personal?.hasUnchecked(filters) && !this.hasCheckFailed) {
+    const mayWait = () =>
+      this.checker === 'others'
+        ? now() - this.#uncheckedSince < OTHERS_CHECK_MS
+        : this.checker === 'self'
+    while (this.personal?.hasUnchecked(filters) && mayWait()) {
       if (this.isClosing) throw closed()
       signal?.throwIfAborted()
       await wait(POLL_MS)

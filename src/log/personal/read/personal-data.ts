@@ -74,12 +74,15 @@ export class PersonalData {
     this.#index = index
     this.#forms = fieldForms(history, this.facts, own)
     this.#isAllChecked = history.unchecked.length === 0
-    for (const [fact, declared] of this.facts) {
-      const newest = history.tightened(fact, own.get(fact) ?? declared)
-      const groups = [
-        ...newest.except.map((one) => namesOf(newest, one)),
-        ...[...declared.except, ...declared.searchable].map((one) => namesOf(declared, one)),
-      ]
+    for (const fact of this.#forms.keys()) {
+      const declared = this.facts.get(fact)
+      const newest = declared
+        ? history.tightened(fact, own.get(fact) ?? declared)
+        : history.newestOf(fact)
+      const groups = newest.except.map((one) => namesOf(newest, one))
+      if (declared !== undefined)
+        for (const one of [...declared.except, ...declared.searchable])
+          groups.push(namesOf(declared, one))
       for (const names of new Map(groups.map((names) => [names.join('\0'), names])).values())
         if (names.length > 1) this.#renames.push({ fact, names })
     }
