@@ -111,3 +111,7 @@ test('every file of the code that a page names exists', () => {
   }
   expect(missing).toEqual([])
 })
+
+test('no page has the markers of a merge conflict', () => {
+  expect(filesOf('*.md').filter((page) => /^(<{7}|>{7}) /m.test(read(page)))).toEqual([])
+})

@@ -7,7 +7,7 @@ import { wellFormed } from '../../base/validate/text.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
-import type { FactField, FieldFindings } from '../../log/personal/read/declaration-history.js'
+import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
 import { clearNames } from '../../log/personal/read/declarations.js'
 import { newestPosition } from '../../log/read/session.js'
 import {
@@ -17,7 +17,8 @@ import {
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
 import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
-import { checkInBackground, checkLateEvents, checkLoosening, fieldsToRecheck } from './loosening.js'
+import { checkLateEvents, checkOvertakenAppends, without } from './late-events.js'
+import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
 
 /**
@@ -84,32 +85,6 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   )
   declarations.watch(() => declarations.history.includes(own) || task.wake())
   void task.run(record, pauseMs)
-}
-
-const without = (all: readonly FactField[], known: readonly FactField[]): FactField[] =>
-  all.filter(([fact, field]) => !known.some((one) => one[0] === fact && one[1] === field))
-
-/**
- * Whenever a field becomes contested, checks the appends that this process has packed before it knew that. They may
- * encrypt the field without having recorded it.
- */
-function checkOvertakenAppends(store: StoreContext): void {
-  const { queue, session } = store
-  const contested = () =>
-    [...queue.declarations.contested].flatMap(([fact, fields]) =>
-      fields.map((one) => [fact, one] as const),
-    )
-  let known = contested()
-  queue.declarations.watch(() => {
-    const added = without(contested(), known)
-    known = contested()
-    if (added.length === 0 || queue.sequence === 0 || session.closed) return
-    // Losing the writer or the vault must not fail anything else.
-    queue
-      .settledBefore(queue.sequence)
-      .then(() => checkLateEvents(store, added))
-      .catch(() => {})
-  })
 }
 
 /**

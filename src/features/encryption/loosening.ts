@@ -2,9 +2,7 @@
 // that was encrypted so far. Only the stored events can tell which. While the store opens, only the newest events are
 // read. If there are more, or a read fails, the name is recorded as *unchecked*, and all events are read in the
 // background.
-
-import { isUnknownCall } from '../../base/error-data.js'
-import { afterAppend, invalidArgument } from '../../base/errors.js'
+import { invalidArgument } from '../../base/errors.js'
 import { isTemporary, Task } from '../../base/loop/task.js'
 import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
@@ -102,48 +100,7 @@ async function hasRecentEnvelopes(session: Session, fact: string): Promise<boole
   return false
 }
 
-/**
- * Records the fields that any of the newest events have encrypted. This finds the events that were packed under the
- * earlier history, and stored after the check that preceded a new version.
- */
-export async function checkLateEvents(
-  { session, writer }: StoreContext,
-  fields: readonly FactField[],
-): Promise<void> {
-  for (const one of fields) {
-    const found = await checkNewest(session, one[0], [one[1]]).catch(() => 'failed')
-    if (found === 'encrypted' || found === 'failed')
-      await writer.call(DECLARE_PERSONAL, {
-        facts: {},
-        [found === 'failed' ? 'outdated' : 'encrypted']: [one],
-      })
-  }
-}
-
-/**
- * Runs an import. If its envelopes lack clear fields, they may have those encrypted, so the stored events are checked
- * again.
- */
-export async function whileImporting<T>(store: StoreContext, work: () => Promise<T>): Promise<T> {
-  const { absentFromCopies } = store.queue.declarations
-  const outdateChecks = async (): Promise<void> => {
-    const outdated = [...absentFromCopies].flatMap(([fact, names]) =>
-      [...names].map((name) => [fact, name] as const),
-    )
-    if (outdated.length > 0 && store.maySaveState)
-      await store.writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
-  }
-  const result = await work().catch(async (error: unknown) => {
-    await outdateChecks().catch(() => {})
-    throw error
-  })
-  await outdateChecks().catch(
-    (error: unknown) => isUnknownCall(error) || Promise.reject(afterAppend(error)),
-  )
-  return result
-}
-
-async function checkNewest(
+export async function checkNewest(
   session: Session,
   fact: string,
   names: readonly string[],
