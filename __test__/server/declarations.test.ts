@@ -313,6 +313,7 @@ describe('a new release changes a field that the old one filters on', () => {
       await closed
       await using reader = await Store.open(path, { readOnly: true })
       await expect(reader.load(counter, [match])).rejects.toThrow(/cannot be used here yet/)
+      expect(JSON.stringify(await reader.problems())).toContain("Filters on 'city' wait")
       await open(OLD)
       await vi.waitFor(() => reader.load(counter, [match]), 20_000)
     })

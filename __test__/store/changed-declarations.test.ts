@@ -361,6 +361,16 @@ describe('encrypted values that the first check could not see', () => {
     },
   )
 
+  test('are not suspected after an undeletion that is refused, or restores other facts', async () => {
+    const open = await releases()
+    await (await open(SECRET)).append([OTHER, { entity: 'order:1', fact: 'placed' }])
+    const { id } = await (await open(CLEAR)).delete('order:1')
+    const keyless = await open()
+    await expect(keyless.undelete(crypto.randomUUID())).rejects.toThrow()
+    await keyless.undelete(id as string)
+    expect(await keyless.append([], { unless: { match } })).toMatchObject({ count: 0 })
+  })
+
   test('are noticed if formerly comes a release after the new name', async () => {
     const open = await releases()
     await (await open(SECRET)).append(ADA)

@@ -165,6 +165,7 @@ describe('erase()', () => {
   })
 
   test('lists a copied envelope of another subject', async () => {
+    allowWarnings('TETRALOG_DECLARATION')
     const open = await releases()
     await (await open({})).append({ ...order('a'), encrypt: { subject: 'other' } })
     const store = await open(STRICT)

@@ -82,14 +82,17 @@ test('the earliest wake-up counts, and one during a step is not lost', async () 
 test.each([
   [false, [0, 5]],
   [true, [0]],
-])('with isPatient %s, a wake-up during a backoff gives steps at %j', async (isPatient, steps) => {
-  const { time, task, times } = started(fail, { isPatient })
-  task.wake()
-  await time.advance(5)
-  task.wake()
-  await setImmediate()
-  expect(times).toEqual(steps)
-})
+])(
+  'with ignoresWakeUpsInBackoff %s, a wake-up during a backoff gives steps at %j',
+  async (ignoresWakeUpsInBackoff, steps) => {
+    const { time, task, times } = started(fail, { ignoresWakeUpsInBackoff })
+    task.wake()
+    await time.advance(5)
+    task.wake()
+    await setImmediate()
+    expect(times).toEqual(steps)
+  },
+)
 
 test('onFailure can replace the backoff, or end the task', async () => {
   const { time, times, ended } = started(fail, {

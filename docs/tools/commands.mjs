@@ -8,7 +8,7 @@ import { COMMANDS } from '../../dist/src/cli/run.js'
 import { SERVER } from '../../dist/src/cli/servers.js'
 import { blocks, code, codeBlock, escaped, manualLink, page, slugOf, table } from './markdown.mjs'
 
-/** @import { Command, Options } from '../../dist/src/cli/command.js' */
+/** @import { CliCommand, Options } from '../../dist/src/cli/command.js' */
 
 /** @type {Record<string, Options>} The options that many commands share, which the page lists once. */
 const SHARED = {
@@ -38,7 +38,7 @@ export function commandPages() {
 
 /**
  * @param {string} name
- * @param {Command} command
+ * @param {CliCommand} command
  */
 function sectionOf(name, { summary, usage, options, needsFiles, notes, examples, manual }) {
   const shared = Object.entries(SHARED).filter(([, group]) =>

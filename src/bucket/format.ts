@@ -27,7 +27,7 @@ export interface Point {
   readonly store: string
   /** Milliseconds since 1970. */
   readonly at: number
-  /** How much of `at` is due to jumps of the clock, and so does not count towards the age of earlier points. */
+  /** The sum of the clock's jumps that must not age restore points, which are therefore compared by `at - skipped`. */
   readonly skipped?: number
   /** The times of earlier points that are later than `at`, because the clock has been set back since. */
   readonly peaks?: readonly number[]
@@ -112,7 +112,10 @@ export interface Manifest {
   readonly files: readonly StoredFile[]
   /** The id of the directory that has uploaded this manifest. */
   readonly directory?: string | undefined
-  /** The store's removal mark at the last purge. While the store still has that mark, there is nothing to purge. */
+  /**
+   * The store's removal mark when the earlier restore points were last purged. The mark changes with each deletion (see
+   * log/removal-mark.ts), so while the store still has this one, there is nothing to purge.
+   */
   readonly purgedMark?: string | undefined
   /** For each change of directory, the digest of the previous directory's last restore point, oldest first. */
   readonly handovers?: readonly string[] | undefined

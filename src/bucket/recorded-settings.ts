@@ -14,7 +14,7 @@ export interface GivenSettings {
   readonly deferPurge?: boolean | undefined
   /** Whether the option `durability` is 'bucket'. */
   readonly isDefaultDurability?: boolean | undefined
-  /** Set for a maintenance command, which has no settings of its own. */
+  /** Set for a command of the command line, such as `tetralog compact`, which has no settings of its own. */
   readonly isCommand?: boolean | undefined
 }
 
@@ -82,8 +82,11 @@ export function lostSafeguards(
   return losses
 }
 
-/** Whether the given settings add or strengthen a safeguard of the recorded ones, and weaken none. */
-export function isImprovement(recorded: RecordedSettings, given: GivenSettings): boolean {
+/**
+ * Whether the given settings add or strengthen a safeguard of the recorded ones, and weaken none. If so, a process that
+ * opens a shared directory takes over from its writer.
+ */
+export function hasSaferSettings(recorded: RecordedSettings, given: GivenSettings): boolean {
   const next = settingsAfter(recorded, given)
   const compared = [
     (next.historyMs ?? -1) - (recorded.historyMs ?? -1),

@@ -98,9 +98,9 @@ export class Moment {
   /**
    * Returns whether this state log continues the state log of a restore point. If both have the same id, their chain
    * hashes decide. But a state log has no link to the one that it replaced. So one with another id is accepted if it
-   * was created after the point, or if it is the newer of the two and this directory held the last lease.
+   * was created after the point, or if it is the newer of the two and this directory may have been the last writer.
    */
-  async hasValuesOf({ state: other, at }: Point, wasHolder: boolean): Promise<boolean> {
+  async hasValuesOf({ state: other, at }: Point, wasWriter: boolean): Promise<boolean> {
     const { state: own } = this.point
     if (other === undefined || own === undefined) return other === undefined
     const [ours, theirs] = [stateLogOf(own), stateLogOf(other)]
@@ -108,9 +108,9 @@ export class Moment {
       const link = await this.pin.stateLink(other.events)
       return (link === null ? undefined : hex(link)) === other.link
     }
-    // Either test alone can miss a newer log, because clocks can go back, and a backup renumbers its state logs.
+    // Either test alone can miss a newer log, because clocks can go back, and `backup()` renumbers state logs.
     const isNewer = ours.createdUs > theirs.createdUs || ours.number > theirs.number
-    return ours.createdUs > at * 1000 || (wasHolder && isNewer)
+    return ours.createdUs > at * 1000 || (wasWriter && isNewer)
   }
 
   /** Whether the restore point has the same state log or none, so that `hasValuesOf()` need not rely on times. */

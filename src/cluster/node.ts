@@ -68,7 +68,7 @@ export class Node {
   readonly #task = new Task({
     keeps: 'process',
     backoff: [20, 500],
-    isPatient: true,
+    ignoresWakeUpsInBackoff: true,
     onFailure: async ({ error }) => void (await this.#fail(error as Error)),
   })
   readonly #running: Promise<void>

@@ -149,10 +149,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     declaration.declare(request),
   ),
   handle(declarationCalls.ENCRYPT_DROPPED, ({ declaration }, field) =>
-    declaration.encryptDropped(field),
+    declaration.recordFirstEncryption(field),
   ),
   handleOnce(declarationCalls.STOP_ENCRYPTING, ({ declaration }, fact, effect) =>
-    declaration.end(fact, effect),
+    declaration.stopEncrypting(fact, effect),
   ),
   handle(declarationCalls.READ_ENCRYPTED_RANGES, ({ declaration }, protection) =>
     declaration.ranges.read(protection),
@@ -168,8 +168,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(deletionCalls.DELETE_V2, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
   handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
-  handleOnce(deletionCalls.UNDELETE, (context, ...args) =>
-    context.declaration.whileUndeleting(() => undeleteHere(context, ...args)),
+  handleOnce(deletionCalls.UNDELETE, (context, id, effect, call) =>
+    context.declaration.whileUndeleting(call.isRepeated === true, () =>
+      undeleteHere(context, id, effect, call),
+    ),
   ),
   handle(deletionCalls.READ_UNPURGED, unpurgedHere),
   handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {

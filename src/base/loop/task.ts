@@ -59,7 +59,7 @@ export interface TaskSettings {
   readonly keeps?: 'process' | 'nothing'
   readonly backoff: Backoff
   /** Whether a backoff lasts its full time even if the task is woken. */
-  readonly isPatient?: boolean
+  readonly ignoresWakeUpsInBackoff?: boolean
   readonly warning?: Warning
   /** A set that has the task while it is failing. `problems()` lists the one in a store's `Health`. */
   readonly listedIn?: Set<TaskStatus> | undefined
@@ -165,7 +165,7 @@ export class Task {
     if (this.isStopped) return
     // A wake-up from before the failure is dropped, or a step that wakes its own task would never pause.
     this.#isWoken = false
-    this.#ignoresWakeUps = this.#settings.isPatient === true
+    this.#ignoresWakeUps = this.#settings.ignoresWakeUpsInBackoff === true
     const usualMs = this.failed(error)
     await this.sleep((await this.#settings.onFailure?.(this.problem as Failures)) ?? usualMs)
     this.#ignoresWakeUps = false

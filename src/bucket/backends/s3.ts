@@ -213,6 +213,7 @@ class S3Backend implements Backend {
       if (!mayBeStale || forceRefresh) throw failure
       // Keys in a file can be rotated without notice, so look them up again and retry once.
       forceRefresh = true
+      // The failure itself is a `Refusal`, which would not be retried.
       throw new Error(failure.message)
     })
   }

@@ -297,7 +297,7 @@ export class RetentionRules {
   #refuseIfEncrypted({ match }: CheckedRule): void {
     const field = this.#session.personal?.encryptedFieldOf(match)
     if (field === undefined) return
-    const problem = `misses the events that have '${field}' encrypted. Change the rule, or delete those events`
+    const problem = `misses the events that have '${field}' encrypted. Change the rule so that it does not test that field, or delete it`
     throw invalidArgument('rule.match', problem)
   }
 

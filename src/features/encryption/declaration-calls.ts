@@ -8,7 +8,10 @@ export const ARGUMENT = 'options.encryption.personal'
 
 export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
-  /** Whether the findings account for all stored events. Earlier releases read only the newest events. */
+  /**
+   * Whether the caller checks all stored events when it declares a fact again, and records each field that was clear
+   * before it encrypts it. Earlier releases do neither.
+   */
   readonly isChecked?: boolean
   /** The history's `checkEpoch` when the check began that has found `clear`. */
   readonly checkEpoch?: number

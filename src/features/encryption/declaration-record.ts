@@ -1,5 +1,5 @@
 // The writer's side of the declaration of personal data. Its history is one value in the state log, so backups and
-// nodes have it too.
+// nodes have it too. A *check* reads stored events to find out whether any has encrypted a field that is in `except`.
 
 import { describe } from '../../base/describe.js'
 import {
@@ -73,7 +73,11 @@ export class DeclarationRecord {
   /** No writer tells a read-only store that a check has ended, and its filters wait for that. */
   #reloadWhileUnchecked(): void {
     const { session, queue } = this.#context()
-    const task = new Task({ keeps: 'nothing', backoff: [RELOAD_MS, 30_000], isPatient: true })
+    const task = new Task({
+      keeps: 'nothing',
+      backoff: [RELOAD_MS, 30_000],
+      ignoresWakeUpsInBackoff: true,
+    })
     queue.declarations.watch(() => task.wake())
     void task.run(async () => {
       if (session.closed || this.#history.unchecked.length === 0) return Number.POSITIVE_INFINITY
@@ -82,16 +86,25 @@ export class DeclarationRecord {
     })
   }
 
-  /** Runs an undeletion. No check has seen the deleted events, so the fields that are assumed clear are checked again. */
-  async whileUndeleting<T>(undelete: () => Promise<T>): Promise<T> {
-    const outdateChecks = async (): Promise<void> => {
-      const outdated = this.#history.assumedClear
-      if (outdated.length > 0) await this.declare({ facts: {}, outdated })
-    }
-    // The first record is for a crash. The second outdates the checks that began before the events were back.
-    await outdateChecks()
+  /**
+   * Runs an undeletion. No check has seen deleted events, so if a fact gets any back, its fields are checked again. A
+   * repeated call cannot tell what its first attempt has restored.
+   */
+  async whileUndeleting<T>(isRepeated: boolean, undelete: () => Promise<T>): Promise<T> {
+    const { session, addon } = this.#context()
+    const [facts, asOf] = [this.#history.facts, addon.newest()]
+    const countAll = () =>
+      Promise.all(facts.map((fact) => new LogQuery(session, [{ fact: [fact] }], { asOf }).count()))
+    const before = await countAll()
     const result = await undelete()
-    await outdateChecks().catch((error: unknown) => Promise.reject(afterAppend(error)))
+    try {
+      const after = await countAll()
+      const restored = facts.filter((_, nth) => isRepeated || after[nth] !== before[nth])
+      const outdated = this.#history.assumedClear.filter(([fact]) => restored.includes(fact))
+      if (outdated.length > 0) await this.declare({ facts: {}, outdated })
+    } catch (error) {
+      throw afterAppend(error)
+    }
     return result
   }
 
@@ -135,7 +148,7 @@ export class DeclarationRecord {
   }
 
   /** Records that an append is about to encrypt a field which a newer version has removed from `except`. */
-  async encryptDropped(given: FactField): Promise<void> {
+  async recordFirstEncryption(given: FactField): Promise<void> {
     if (!Array.isArray(given)) throw invalidArgument('field', 'must be an array')
     const [fact = '', field = ''] = checkStrings(given, 'field')
     await this.reload()
@@ -146,7 +159,7 @@ export class DeclarationRecord {
     await this.declare({ facts: {}, encrypted: [[fact, field]] })
   }
 
-  async end(fact: string, effect: Effect): Promise<void> {
+  async stopEncrypting(fact: string, effect: Effect): Promise<void> {
     const hasEnvelopes = !this.#history.facts.includes(fact) || (await this.#hasEnvelopes(fact))
     const ending = (history: DeclarationHistory): DeclarationHistory => {
       if (history.facts.includes(fact)) return history.ending(fact, hasEnvelopes)

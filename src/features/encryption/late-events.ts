@@ -31,9 +31,12 @@ export async function checkLateEvents(
  * again.
  */
 export async function whileImporting<T>(store: StoreContext, work: () => Promise<T>): Promise<T> {
-  const { absentFromCopies } = store.queue.declarations
+  const absent = new Map<string, Set<string>>()
+  const { imports } = store.queue.declarations
+  imports.add(absent)
   const outdateChecks = async (): Promise<void> => {
-    const outdated = [...absentFromCopies].flatMap(([fact, names]) =>
+    imports.delete(absent)
+    const outdated = [...absent].flatMap(([fact, names]) =>
       [...names].map((name) => [fact, name] as const),
     )
     if (outdated.length > 0 && store.maySaveState)

@@ -160,6 +160,8 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
         [found ? 'encrypted' : 'clear']: [one],
         checkEpoch,
       })
+      if (isUnchecked(one) && declarations.history.checkEpoch === checkEpoch)
+        throw new Error('The writer runs an earlier release, which cannot record the result.')
       if (found) warnOfLoosened(one)
     } catch (error) {
       if (session.closed) task.stop()

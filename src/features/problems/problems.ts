@@ -31,11 +31,23 @@ export async function listProblems(context: StoreContext, askVault?: AskVault): 
   // In a server, a limited token's context shares the tasks of the whole store, which that token must not see.
   const own =
     context.limits === undefined
-      ? [...failingTasksOf(context), ...context.stoppedProjections.list()]
+      ? [
+          ...failingTasksOf(context),
+          ...overdueChecksOf(context),
+          ...context.stoppedProjections.list(),
+        ]
       : []
   // Duplicates are removed, because an embedded store is its own writer, and so lists its failing tasks twice.
   const all = [...shared, ...vault, ...own]
   return [...new Map(all.map((one) => [`${one.code} ${one.name} ${one.message}`, one])).values()]
+}
+
+function overdueChecksOf({ queue: { declarations } }: StoreContext): Problem[] {
+  if (!declarations.isCheckOverdue) return []
+  return declarations.history.unchecked.map(([fact, field]) => ({
+    code: 'TASK_FAILING',
+    message: `Filters on '${field}' wait or are refused, because stored '${fact}' events may have that field encrypted. Keep a writing process with the keys running until it has checked them.`,
+  }))
 }
 
 /** Returns the problems of a vault as problems of its store. `verify` rejects if it is the wrong vault. */

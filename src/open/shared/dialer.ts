@@ -8,7 +8,7 @@ import type { Worker } from 'node:worker_threads'
 import { type ErrorData, fromData, toData, writerUnresponsive } from '../../base/error-data.js'
 import { fromSystem } from '../../base/errors.js'
 import { now, parseJson, pause } from '../../base/platform.js'
-import { isImprovement } from '../../bucket/recorded-settings.js'
+import { hasSaferSettings } from '../../bucket/recorded-settings.js'
 import { needsNodeProcess } from '../../cluster/errors.js'
 import { proxyJournal } from '../../cluster/journal-proxy.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
@@ -138,7 +138,7 @@ export class LocalDialer implements Dialer {
     // A command may have taken its bucket from the environment, and that bucket may belong to another store.
     if (status.bucket === undefined) return isOwn || !bucket.isCommand
     const isOpening = isProgram === true && !this.#hasJoined
-    return isOpening && isOwn && isImprovement(settingsIn(record), bucket)
+    return isOpening && isOwn && hasSaferSettings(settingsIn(record), bucket)
   }
 
   async #join(signal: AbortSignal): Promise<EstablishedChannel | undefined> {

@@ -1,5 +1,8 @@
 // One attempt of a command: a call of `decide`, and the append that results from it.
 //
+// The leader is the command that holds an entity's lock. Its followers are waiting commands that decide on its pending
+// events, before those are stored.
+//
 // A command whose `decide` returns a promise cannot have followers, and cannot be a follower. Such a `decide` may read
 // the store, and would not find the pending events that its state includes. A synchronous `decide` is safe, because all
 // reads of the store are asynchronous.
@@ -87,13 +90,14 @@ export class CommandAttempt<S> {
     command.refuseOtherLog()
     signal?.throwIfAborted()
     if (events.length === 0) return
-    const needsToken = mayBeFollowed && this.basis.own && command.context.takesGuards()
+    // The next follower's append names this token, and so fails unless this append succeeds.
+    const needsGuardToken = mayBeFollowed && this.basis.own && command.context.takesGuards()
     this.append = new DecisionAppend(
       command,
       this.basis,
       events,
       this.previous,
-      needsToken === true,
+      needsGuardToken === true,
     )
   }
 }

@@ -1,5 +1,5 @@
-// Remembers the idempotency keys of a store's recent commands. A command that may be a repeat does not speculate, so
-// that its `decide` is not called again.
+// Remembers the idempotency keys of a store's recent commands. A command that may be a repeat does not decide on
+// pending events or on an unverified cached state, so its earlier receipt is found before `decide` is called again.
 import type { StoreContext } from '../../../log/context.js'
 
 /**

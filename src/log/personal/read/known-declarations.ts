@@ -41,8 +41,8 @@ export class KnownDeclarations {
    * promise, and is refused if the promise rejects.
    */
   onContested: ((found: FactField) => Promise<void>) | undefined
-  /** The clear fields that envelopes lacked which this store has appended without encrypting them itself, by fact. */
-  readonly absentFromCopies = new Map<string, Set<string>>()
+  /** For each running import, the clear fields that its envelopes have lacked, by fact. */
+  readonly imports = new Set<Map<string, Set<string>>>()
   /** Who checks the stored events for unchecked fields. `failed` means that this process's last attempt has failed. */
   checker: 'others' | 'self' | 'failed' = 'others'
   isClosing = false
@@ -74,8 +74,9 @@ export class KnownDeclarations {
     for (const field of declared.except) {
       const names = namesOf(declared, field)
       if (names.some((name) => present.includes(name))) continue
-      const absent = this.absentFromCopies.get(fact) ?? new Set()
-      for (const name of names) this.absentFromCopies.set(fact, absent.add(name))
+      for (const absent of this.imports)
+        for (const name of names)
+          absent.set(fact, (absent.get(fact) ?? new Set<string>()).add(name))
     }
   }
 
@@ -83,6 +84,15 @@ export class KnownDeclarations {
   watch(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)
+  }
+
+  /** Whether this process has waited too long for another one to check the unchecked fields. */
+  get isCheckOverdue(): boolean {
+    return (
+      this.checker === 'others' &&
+      now() - this.#uncheckedSince >= OTHERS_CHECK_MS &&
+      this.history.unchecked.length > 0
+    )
   }
 
   /**
@@ -94,11 +104,11 @@ export class KnownDeclarations {
     argument: string,
     signal?: AbortSignal,
   ): Promise<void> {
-    const mayWait = () =>
-      this.checker === 'others'
-        ? now() - this.#uncheckedSince < OTHERS_CHECK_MS
-        : this.checker === 'self'
-    while (this.personal?.hasUnchecked(filters) && mayWait()) {
+    while (
+      this.personal?.hasUnchecked(filters) &&
+      this.checker !== 'failed' &&
+      !this.isCheckOverdue
+    ) {
       if (this.isClosing) throw closed()
       signal?.throwIfAborted()
       await wait(POLL_MS)

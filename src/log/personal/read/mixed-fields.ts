@@ -59,13 +59,13 @@ export function mixedRefused({ path, events }: MixedField, position?: number): E
     path,
     position === undefined
       ? `may miss '${fact}' events, because a version of their declaration encrypts that field. Only queries and deletions can check that. Test the field in your code instead, or name only other facts in the filter`
-      : `may miss '${fact}' events such as the one at position ${position}, which was stored under a declaration that encrypts that field. Narrow the filter or its positions, or test the field in your code`,
+      : `may miss '${fact}' events such as the one at position ${position}, whose encrypted part may have that field. Narrow the filter or its positions, or test the field in your code`,
   )
 }
 
 export function uncheckedRefused({ path, events }: MixedField): Error {
   return invalidArgument(
     path,
-    `cannot be used here yet, because that field is new in except, and older '${events.fact[0]}' events may have it encrypted. A process with the keys checks that in the background, and warns if it cannot. Try again later`,
+    `cannot be used here yet, because stored '${events.fact[0]}' events may have that field encrypted, as after a change of except or an import. A writing process with the keys checks that in the background: try again once one has run`,
   )
 }
