@@ -38,10 +38,10 @@ test('a million increments are collected within a heap that could not hold their
     import { pathToFileURL } from 'node:url'
     import { openBucket } from './dist/src/bucket/backends/open.js'
     import { Collector, findGarbage } from './dist/src/bucket/garbage.js'
-    import { History } from './dist/src/bucket/history.js'
+    import { BucketHistory } from './dist/src/bucket/history.js'
     import { checkLocation } from './dist/src/bucket/location.js'
     import { TIMES } from './dist/src/bucket/times.js'
-    const history = new History(await openBucket(checkLocation(process.argv[1], undefined, 'bucket')))
+    const history = new BucketHistory(await openBucket(checkLocation(process.argv[1], undefined, 'bucket')))
     const newest = { key: 'manifests/${LEASE}-000000000001.json', next: 3001, files: [], point: { at: 0 } }
     const collector = new Collector(history, TIMES, (error) => error && process.exit(2))
     await collector.delete(await findGarbage(history, newest, 0))

@@ -101,6 +101,24 @@ test.each(['before', 'after'])(
   },
 )
 
+test('a skip() that a compaction overtakes does not ask again with the deleted key', async () => {
+  const { a, b } = await twoNodes()
+  await a.store.append(REGISTERED)
+  await (await a.store.consume('mails', {}, bounce, QUIET)).upTo()
+  await b.store.sync()
+
+  const request = holdWrite(b.store, 'customer:1')
+  const skipping = b.store.consumers.skip('mails', 'customer:1')
+  await request.held
+  await a.store.delete('customer:1')
+  await a.store.compact()
+  await b.store.sync()
+  request.release()
+  await skipping
+  await a.store.sync()
+  expect(filesWith(a.folder, 'customer:1')).toEqual([])
+})
+
 test('an error in a reply that a compaction overtakes is not stored', async () => {
   const { a, b } = await twoNodes()
   await a.store.append(REGISTERED)

@@ -17,6 +17,7 @@ import type {
   OwnerReply,
 } from '../features/consumers/ownership/protocol.js'
 import type { PullRequest } from '../features/consumers/pull/calls.js'
+import { readKeys, readRecord } from '../features/consumers/state/records.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { FencingToken } from '../log/writer.js'
 import type { Cluster } from './cluster.js'
@@ -46,6 +47,7 @@ interface ForwardedPullRequest {
 
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
+  readonly #state: ConsumerContext['state']
   /** Maps the ownership id of each owner on this node to the controller that ends its lease. */
   readonly #endings = new Map<string, AbortController>()
 
@@ -56,6 +58,7 @@ export class NodeConsumerLeases implements ConsumerLeases {
     link: PeerAddress | undefined,
   ) {
     this.#cluster = cluster
+    this.#state = context.state
     context.pullConsumers.nodes = new PullForwarder(cluster, context, link)
     cluster.requests.onRequest = async (leased, given) => {
       const [name, request] = [
@@ -174,12 +177,29 @@ export class NodeConsumerLeases implements ConsumerLeases {
     }
   }
 
-  ask(
+  async ask(
     name: string,
     request: ConsumerRequest | MovedRequest,
     limitMs: number | undefined,
   ): Promise<OwnerReply> {
     const signal = limitMs === undefined ? undefined : timeoutSignal(limitMs)
-    return this.#cluster.requests.ask(CONSUMER_LEASES + name, () => request, signal)
+    let isDone = false
+    const question = async () => {
+      isDone = await this.#hasKeyLeft(name, request)
+      return isDone ? undefined : request
+    }
+    const reply = await this.#cluster.requests.ask(CONSUMER_LEASES + name, question, signal)
+    return isDone ? { value: 0 } : reply
+  }
+
+  /**
+   * Whether a request is about a parked key that no longer waits. A compaction may have purged that key, and the request
+   * would store it again.
+   */
+  async #hasKeyLeft(name: string, request: ConsumerRequest | MovedRequest): Promise<boolean> {
+    if (request.to === 'moved' || typeof request.given !== 'string' || !request.only?.count)
+      return false
+    const { since = '' } = (await readRecord(this.#state, name)) ?? {}
+    return (await readKeys(this.#state, name, since, [request.given])).length === 0
   }
 }

@@ -45,7 +45,8 @@ export class NodeRequests {
 
   /**
    * Sends a request to the holder of a lease. Returns undefined if no other node holds it, if the holder loses it
-   * before replying, if a compaction comes in between, or if the signal is aborted.
+   * before replying, if a compaction comes in between, or if the signal is aborted. `question` may withdraw the request
+   * by returning undefined. A compaction after that call keeps a request with text from being stored.
    */
   async ask(
     name: string,
@@ -58,7 +59,9 @@ export class NodeRequests {
     this.#pending.set(own, () => {})
     try {
       const erasure = await this.#erasureToken()
-      if (!(await this.#store(own, { name, question: await question() }, erasure))) return undefined
+      const asked = await question()
+      if (asked === undefined || !(await this.#store(own, { name, question: asked }, erasure)))
+        return undefined
       while (!signal?.aborted) {
         const changed = new Promise<void>((resolve) => this.#pending.set(own, resolve))
         const hasIt = (await this.#leases.heldElsewhere(name)) === lease
