@@ -1,6 +1,6 @@
 // Saves, counts and compactions read a consumer's waiting keys in several steps. What changes meanwhile must not be lost.
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, PermanentError, type RecordedEvent, RetryLater, Store } from '../../index.js'
 import { SAVE_CONSUMER } from '../../src/features/consumers/calls.js'
 import {
@@ -10,6 +10,7 @@ import {
   readRecord,
 } from '../../src/features/consumers/state/records.js'
 import { valuesOf } from '../../src/features/consumers/state/saving.js'
+import { LogQuery } from '../../src/log/read/query.js'
 import { DueQueue } from '../../src/log/state/due-queue.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
@@ -427,3 +428,31 @@ test.each([
     expect(await store.consumers.get('mails')).toMatchObject({ missed })
   },
 )
+
+test("an event is missed if the store's first expiry overtakes the read of its key's backlog", async () => {
+  allowWarnings('TETRALOG_EVENTS_MISSED')
+  await using store = await Store.memory()
+  await store.append([booked('a'), { entity: 'a', fact: 'noted' }, booked('a')])
+  let isFailing = true
+  const handled: number[] = []
+  const handle = ({ position }: RecordedEvent): void => {
+    if (isFailing) throw new PermanentError('bounces')
+    handled.push(position)
+  }
+  const consumer = await store.consume('mails', {}, handle, QUIET)
+  await consumer.upTo(2)
+  isFailing = false
+  await sleep(10)
+  const { toArray } = LogQuery.prototype
+  const spy = vi.spyOn(LogQuery.prototype, 'toArray').mockImplementation(async function (
+    this: LogQuery<never>,
+  ) {
+    spy.mockRestore()
+    await store.retention.set({ name: 'notes', match: { fact: 'noted' }, maxAgeMs: 1 })
+    return toArray.call(this)
+  })
+  onTestFinished(() => spy.mockRestore())
+  await store.consumers.retry('mails', 'a')
+  await expect.poll(() => handled).toEqual([0, 2])
+  expect(await store.consumers.get('mails')).toMatchObject({ missed: 1 })
+})

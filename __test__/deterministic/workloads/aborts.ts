@@ -36,8 +36,9 @@ export class Abort {
 
   /** Whether an aborted command may reject with this error. */
   explains(error: Failure): boolean {
-    const isInDoubt = error.code === 'ERR_ABORTED' && error.written === 'unknown'
-    return this.isReason(error) || (this.signal.aborted && isInDoubt)
+    const mayBeStored =
+      error.code === 'ERR_ABORTED' && (error.written === 'unknown' || error.written === true)
+    return this.isReason(error) || (this.signal.aborted && mayBeStored)
   }
 
   async #abort(): Promise<void> {

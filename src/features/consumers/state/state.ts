@@ -145,13 +145,15 @@ export class ConsumerState {
     const [{ backlogEnd }, backfill] = [key, key.record?.backfill]
     const isOpen = ({ position }: RecordedEvent): boolean =>
       !backfill || position >= backfill.before || backfill.positions.includes(position)
-    // Expired events are counted as the key moves past them, which is simplest with one event at a time.
-    const limit = session.native.hasExpired ? 1 : SIZES.backlogBatch
     key.readEpoch = session.native.deletionEpoch
     for (let after = Math.max(key.loadedTo, key.nextPosition - 1); ; ) {
+      // Expired events are counted as the key moves past them, which is simplest with one event at a time.
+      const limit = session.native.hasExpired ? 1 : SIZES.backlogBatch
       const query = eventsOfKey(session, this.record, key.name, { after, limit, decrypt })
       // Events after the backlog have yet to come from the log reader, and must not be delivered twice.
       const found = (await query.toArray()).filter((event) => event.position <= backlogEnd)
+      // The store's first expiry has overtaken the read, and may have left gaps in the batch.
+      if (limit > 1 && session.native.hasExpired) continue
       const loadedTo = found.length < limit ? backlogEnd : (found.at(-1) as RecordedEvent).position
       const events = deliverable(this.name, this.record.filters, found).filter(isOpen)
       this.#pass(key, await this.#expiredOf(key, (events[0]?.position ?? loadedTo + 1) - 1))
