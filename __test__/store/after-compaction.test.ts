@@ -1,13 +1,14 @@
 // States and receipts that rest on events which rules have hidden, before and after these leave the files.
 import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { beforeEach, describe, expect, test } from 'vitest'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, Store, uuidFrom } from '../../index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { runWithProgress } from '../../src/native/progress.js'
 import { contextOf } from '../../src/store.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
@@ -171,4 +172,27 @@ test('values that were lost with a state log that was replaced are reported unti
   }
   await reopen()
   expect((await store.verify()).ok).toBe(true)
+})
+
+test('a deletion during the check for omitted events causes no false warning', async () => {
+  await using store = await Store.memory()
+  await store.append([
+    { entity: 'meter', fact: 'sampled' },
+    { entity: 'meter', fact: 'fitted' },
+    { entity: 'a', fact: 'mailed', tags: ['mail'] },
+  ])
+  await sleep(10)
+  await store.retention.set({ name: 'samples', match: { fact: 'sampled' }, maxAgeMs: 1 })
+  await store.compact()
+  const { native } = contextOf(store, 'test').session
+  const missed = native.missed.bind(native)
+  const spy = vi.spyOn(native, 'missed').mockImplementation(async (spec) => {
+    spy.mockRestore()
+    const count = await missed(spec)
+    await store.delete('meter')
+    return count
+  })
+  const load = () => store.load(all, [{ tags: { all: ['mail'] } }])
+  expect(await warningsOf('TETRALOG_FOLD_PARTIAL', load)).toEqual([])
+  expect(await store.stream('meter').toArray()).toEqual([])
 })

@@ -100,10 +100,10 @@ async function matchesExpired(
 ): Promise<boolean> {
   const missed = await countMissed(session, filters, range)
   if (missed === 0) return false
-  return (
-    missed > (await countPurged(session, filters, range)) ||
-    (await countMissed(session, filters.filter(isCheckable), range)) > 0
-  )
+  const purged = await countPurged(session, filters, range)
+  // A deletion or compaction between the two counts may have lowered the second, so the first is repeated.
+  if (missed > purged && (await countMissed(session, filters, range)) > purged) return true
+  return (await countMissed(session, filters.filter(isCheckable), range)) > 0
 }
 
 /**
