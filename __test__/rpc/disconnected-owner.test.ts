@@ -152,3 +152,40 @@ test.each(['retry', 'skip'] as const)(
     expect(await store.consumers.get('welcome')).toMatchObject({ parked: 0, unfinished: 0 })
   },
 )
+
+const CHANGES = {
+  'a compaction': (store: Store) => store.delete('user:ada').then(() => store.compact()),
+  'a skip': (store: Store) => store.consumers.skip('welcome', 'user:ada'),
+  'a reset': (store: Store) => store.consumers.reset('welcome', { from: 1 }),
+}
+
+test.each(Object.entries(CHANGES))(
+  'after %s and a restart of the server, a standby still waits for the disconnected owner',
+  async (_, change) => {
+    const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
+    onTestFinished(() => relay.close())
+    let store = await serve(await openStore(folder), relay)
+    await using client = await Store.connect(relay.url, { token: TOKENS.admin })
+    const handled: string[] = []
+    const consumer = await welcomeUsers(client, (entity) => handled.push(entity))
+    await parkAda(store)
+
+    relay.target = undefined
+    relay.reset()
+    await eventually(async () =>
+      expect((await store.consumers.get('welcome'))?.running).toBe(false),
+    )
+    await change(store)
+    await store.close()
+    store = await openStore(folder)
+    const standby = await welcomeUsers(store)
+    expect(standby.active).toBe(false)
+    await standby.close()
+
+    await serve(store, relay)
+    await store.append({ entity: 'user:eve', fact: 'registered' })
+    await eventually(() => expect(handled).toContain('user:eve'))
+    await consumer.close()
+  },
+  60_000,
+)

@@ -25,6 +25,7 @@ import {
   readKeys,
   readRecord,
   readSummarizedKeys,
+  revoked,
 } from './state/records.js'
 
 export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
@@ -95,8 +96,8 @@ async function* outdatedKeys(
 
 /**
  * Rewrites the records of a consumer that cannot run meanwhile. Its summary has key names and a message, so it goes if
- * it no longer matches the keys, and the next run rebuilds it. Its holder goes in any case, so that this owner also has
- * to load the records if it reconnects to another writer.
+ * it no longer matches the keys, and the next run rebuilds it. Its holder is revoked in any case, so that this owner
+ * also has to load the records if it reconnects to another writer.
  */
 async function rewrite(
   context: StoreContext,
@@ -107,12 +108,13 @@ async function rewrite(
   const consumer = await readRecord(state, name)
   if (consumer === undefined) return
   const restsOn = await state.restsOn('consumer', name)
+  const holder = revoked(consumer.holder)
   const save = (fields: Partial<ConsumerRecord>, keys: readonly NewValue[] = []) => {
-    const value = encodeConsumer({ ...consumer, holder: undefined, ...fields })
+    const value = encodeConsumer({ ...consumer, holder, ...fields })
     return state.commit([...keys, { kind: 'consumer', name, value, restsOn }], tokens)
   }
   if (!(await readSummarizedKeys(state, name, consumer))) await save({ waiting: undefined })
-  else if (consumer.holder !== undefined) await save({})
+  else if (holder !== consumer.holder) await save({})
   let { missed = 0 } = consumer
   for await (const page of outdatedKeys(context, name, consumer)) {
     for (const count of await Promise.all(page.map((one) => expiredOf(context, consumer, one))))

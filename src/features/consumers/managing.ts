@@ -30,6 +30,7 @@ import {
   pageName,
   readKeys,
   readRecord,
+  revoked,
   unknownConsumer,
 } from './state/records.js'
 import { valuesOf } from './state/saving.js'
@@ -174,8 +175,9 @@ export function reset(
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
+    const holder = revoked(old?.holder)
     // The new `since` invalidates all records of waiting keys at once.
-    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull })
+    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull, holder })
     const keys = due ? [[PLACEHOLDER_KEY, encodeKey(PLACEHOLDER, since)] as const] : []
     await effect
       .commit(
@@ -229,16 +231,14 @@ function changeStopped(
   change: (state: ConsumerState) => Promise<unknown>,
 ): Promise<void> {
   return context.owners.whileStopped(name, async (tokens) => {
-    const { holder, ...record } = await knownRecord(context.state, name)
+    const stored = await knownRecord(context.state, name)
+    const record = { ...stored, holder: revoked(stored.holder) }
     const state = ConsumerState.ofStopped(context, name, record, (saved) =>
       context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
     )
     await state.restore()
-    if (holder !== undefined) {
-      // Otherwise the next writer would let this disconnected owner continue from its outdated memory.
-      context.owners.keepGracePeriod(name, holder)
-      await state.save('always')
-    }
+    // Otherwise the next writer would let a disconnected owner continue from its outdated memory.
+    if (record.holder !== stored.holder) await state.save('always')
     await change(state)
   })
 }

@@ -18,7 +18,7 @@ import { TIMEOUTS } from '../../../base/timeouts.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { FencingToken, NewValue } from '../../../log/writer.js'
 import type { ParkedSelection } from '../parked.js'
-import { type Owner, readRecord } from '../state/records.js'
+import { type Owner, readRecord, revoked } from '../state/records.js'
 import type { ConsumerRequest, OwnerCall, OwnerReply, RunningConsumerCalls } from './protocol.js'
 
 /**
@@ -79,8 +79,6 @@ export class ConsumerOwners {
   readonly #grants = new Map<string, Grant>()
   /** A name's lock is held while the writer changes that consumer. No run starts meanwhile. */
   readonly #changing = new Locks()
-  /** The disconnected owners that were removed from their records. They keep the rest of their grace period. */
-  readonly #overruled = new Map<string, Owner>()
   /** When each name was last released. Other names count as free since this writer started. */
   readonly #freeSince = new Map<string, number>()
   readonly #beganAt = now()
@@ -119,8 +117,9 @@ export class ConsumerOwners {
       const previous = (await readRecord(this.#state, name))?.holder
       const taken = this.#taken.get(name)
       const isOwn = (this.#grants.get(name)?.holding ?? previous?.holding) === holder.holding
-      const awaited = previous ?? this.#overruled.get(name)
-      const isReserved = awaited?.holding !== holder.holding && this.#mayReconnect(name, awaited)
+      // The name is reserved for the recorded owner, even if its id has been revoked since.
+      const isAwaited = revoked(previous)?.holding === revoked(holder)?.holding
+      const isReserved = !isAwaited && this.#mayReconnect(name, previous)
       const isFree = isOwn || (taken === undefined && !isReserved)
       // A caller is told to stand by if it has to wait for another owner. So is an owner that reconnects after it has
       // lost its grant, because it must discard its state in memory.
@@ -137,7 +136,6 @@ export class ConsumerOwners {
     const { holder, call } = own
     const isWanted = (): boolean => !call.signal?.aborted && this.#taken.get(name) === own
     this.#taken.set(name, own)
-    this.#overruled.delete(name)
     // Release synchronously on abort, so that the name is already free when `close()` resolves.
     const release = (): void => this.#release(name, own)
     onAbort(call.signal, release)
@@ -235,16 +233,7 @@ export class ConsumerOwners {
    * been on standby and has loaded its state again.
    */
   overrule(name: string, change: RecordsUpdate<void>): Promise<void> {
-    return this.#changing.run(name, async () => {
-      const { holder } = (await readRecord(this.#state, name)) ?? {}
-      if (holder !== undefined) this.keepGracePeriod(name, holder)
-      return this.#change(name, change, true)
-    })
-  }
-
-  /** Call this before a change removes an owner from a consumer's record, so that no standby takes over early. */
-  keepGracePeriod(name: string, holder: Owner): void {
-    if (!this.#taken.has(name)) this.#overruled.set(name, holder)
+    return this.#changing.run(name, () => this.#change(name, change, true))
   }
 
   async #change<T>(name: string, change: RecordsUpdate<T>, preempts: boolean): Promise<T> {

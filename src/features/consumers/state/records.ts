@@ -27,8 +27,8 @@ export interface ConsumerRecord extends EventSelection, RunState {
   /** A random id that changes with each reset. A key's record is valid only if it has the same id. */
   readonly since: string
   /**
-   * The owner, while it runs the consumer from another process than the writer's. After a restart, the writer reserves
-   * the name for this owner for a few seconds.
+   * The owner, while it runs the consumer from another process than the writer's. After a lost connection or a restart,
+   * the writer reserves the name for this owner for a few seconds.
    */
   readonly holder?: Owner | undefined
   /** Set for a projection whose checkpoint is in another database. The record then only reports its status. */
@@ -114,6 +114,18 @@ export interface Owner {
   readonly pid: number
   /** When its process started. Together with `pid`, this identifies the process. */
   readonly startedAt?: number | undefined
+}
+
+const REVOKED = 'revoked '
+
+/**
+ * Returns the `holder` for a record that is changed without its owner. That owner may still be handling events, so the
+ * name stays reserved for it. But its id no longer matches, so every writer refuses its saves until it has loaded the
+ * record again. `startedAt` is left out, or the owner would take the entry for a second consumer in its own process.
+ */
+export function revoked(owner: Owner | undefined): Owner | undefined {
+  if (owner === undefined || owner.holding.startsWith(REVOKED)) return owner
+  return { holding: REVOKED + owner.holding, host: owner.host, pid: owner.pid }
 }
 
 // A release without timers must not run a consumer that has them, because it would deliver their events at once and
