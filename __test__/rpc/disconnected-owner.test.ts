@@ -1,4 +1,5 @@
 // Compactions and other changes while the process that runs a consumer cannot be reached.
+import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -189,3 +190,35 @@ test.each(Object.entries(CHANGES))(
   },
   60_000,
 )
+
+test('an overruled owner that reconnects in time keeps the consumer while its handlers finish', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
+  const relay = await Relay.to(undefined)
+  onTestFinished(() => relay.close())
+  const store = await serve(await openStore(temporaryFolder()), relay)
+  await using client = await Store.connect(relay.url, { token: TOKENS.admin })
+  const [begun, mayEnd] = [gate(), gate()]
+  const consumer = await welcomeUsers(client, (entity) => {
+    if (entity !== 'user:cy') return
+    begun.resolve()
+    return mayEnd.promise
+  })
+  await parkAda(store)
+  const standby = await welcomeUsers(store)
+  await store.append({ entity: 'user:cy', fact: 'registered' })
+  await begun.promise
+
+  const { target } = relay
+  relay.target = undefined
+  relay.reset()
+  await eventually(async () => expect((await store.consumers.get('welcome'))?.running).toBe(false))
+  await store.consumers.skip('welcome', 'user:ada')
+  relay.target = target
+  // This is longer than the grace period, and shorter than the owner waits for its handlers.
+  await sleep(3500)
+  expect(standby.active).toBe(false)
+  mayEnd.resolve()
+  await eventually(() => expect(consumer.active).toBe(true))
+})

@@ -105,7 +105,7 @@ function* faultsOfEffects(asked: Stored[], effects: Stored[]): Generator<string>
   }
 }
 
-/** No process begins a handler after another one has, unless that one has ended or either was cut off. */
+/** No process begins a handler after another one has, unless either has been silent for too long meanwhile. */
 function* faultsOfHolding(journals: Journals): Generator<string> {
   const wasCutOff = (by: string, from: number, to: number): boolean => {
     const times = (journals.get(by) ?? []).filter(({ is }) => is === 'appended').map(({ at }) => at)

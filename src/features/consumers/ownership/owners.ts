@@ -121,18 +121,17 @@ export class ConsumerOwners {
       const isAwaited = revoked(previous)?.holding === revoked(holder)?.holding
       const isReserved = !isAwaited && this.#mayReconnect(name, previous)
       const isFree = isOwn || (taken === undefined && !isReserved)
-      // A caller is told to stand by if it has to wait for another owner. So is an owner that reconnects after it has
-      // lost its grant, because it must discard its state in memory.
-      if (!isStandby && (!isFree || (call.isRepeated === true && !isOwn))) {
+      if (isFree) return this.#run(name, own, !isStandby && call.isRepeated === true && !isOwn)
+      if (!isStandby) {
         isStandby = true
         await call.ask?.({ to: 'standBy' })
-      } else if (isFree) return this.#run(name, own)
-      else if (taken === undefined || this.#taken.has(name))
+      } else if (taken === undefined || this.#taken.has(name))
         await this.#waitForRelease(taken === undefined, signal)
     }
   }
 
-  async #run(name: string, own: Holding): Promise<void> {
+  /** `isOutdated` is set for a caller that reconnects without a grant, and so must discard its state in memory. */
+  async #run(name: string, own: Holding, isOutdated: boolean): Promise<void> {
     const { holder, call } = own
     const isWanted = (): boolean => !call.signal?.aborted && this.#taken.get(name) === own
     this.#taken.set(name, own)
@@ -140,6 +139,12 @@ export class ConsumerOwners {
     const release = (): void => this.#release(name, own)
     onAbort(call.signal, release)
     try {
+      // The reply waits for running handlers, which can outlast the grace period. So the caller has the name meanwhile,
+      // but nobody has a grant.
+      if (isOutdated) {
+        this.#grant(name, '')
+        await call.ask?.({ to: 'standBy' })
+      }
       while (isWanted()) {
         const grant = this.#grant(name, holder.holding)
         const { signal } = grant.ended

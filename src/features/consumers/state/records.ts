@@ -121,7 +121,7 @@ const REVOKED = 'revoked '
 /**
  * Returns the `holder` for a record that is changed without its owner. That owner may still be handling events, so the
  * name stays reserved for it. But its id no longer matches, so every writer refuses its saves until it has loaded the
- * record again. `startedAt` is left out, or the owner would take the entry for a second consumer in its own process.
+ * record again. `startedAt` is left out, or this owner would be warned that the consumer runs twice in its process.
  */
 export function revoked(owner: Owner | undefined): Owner | undefined {
   if (owner === undefined || owner.holding.startsWith(REVOKED)) return owner
