@@ -2,9 +2,10 @@
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { DeclarationRecord } from '../../src/features/encryption/declaration-record.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { keys, memoryVault, releases } from '../helpers/encryption.js'
-import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
+import { openStore, positions, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const fact = 'registered'
@@ -337,6 +338,34 @@ describe('encrypted values that the first check could not see', () => {
       .poll(async () => JSON.stringify(await store.problems()), { timeout: 20_000 })
       .toMatch(/retention rule 'rule'.*'handle' encrypted/)
   })
+
+  test('are noticed after a redaction is undone', async () => {
+    const open = await releases()
+    const older = await open(SECRET)
+    await older.append(ADA)
+    const { id } = await older.redact('user:1')
+    const store = await open(CLEAR)
+    await store.append([], { unless: { match } })
+    await store.undelete(id as string)
+    await expectRefused(store)
+  })
+
+  testOfWriter.each([false, true])(
+    'are noticed at the next opening if an undeletion is interrupted, with shared: %s',
+    async (shared) => {
+      const open = await releases()
+      const older = await open(SECRET)
+      await older.append(ADA)
+      const { id } = await older.delete('user:1')
+      const store = await open(CLEAR)
+      const failing = vi.spyOn(DeclarationRecord.prototype, 'declare')
+      onTestFinished(() => failing.mockRestore())
+      failing.mockRejectedValue(new Error('Interrupted.'))
+      await expect(store.undelete(id as string)).rejects.toThrow('Interrupted.')
+      failing.mockRestore()
+      await expectRefused(await open(CLEAR, { shared }))
+    },
+  )
 
   test.each(['before', 'after'])(
     'are noticed if they are imported %s the declaration',

@@ -168,10 +168,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(deletionCalls.DELETE_V2, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
   handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
-  handleOnce(deletionCalls.UNDELETE, (context, id, effect, call) =>
-    context.declaration.whileUndeleting(call.isRepeated === true, () =>
-      undeleteHere(context, id, effect, call),
-    ),
+  handleOnce(deletionCalls.UNDELETE, (context, ...args) =>
+    context.declaration.undeletions.run(() => undeleteHere(context, ...args)),
   ),
   handle(deletionCalls.READ_UNPURGED, unpurgedHere),
   handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {

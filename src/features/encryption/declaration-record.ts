@@ -3,7 +3,6 @@
 
 import { describe } from '../../base/describe.js'
 import {
-  afterAppend,
   hasCode,
   invalidArgument,
   isOutdatedDecision,
@@ -25,6 +24,7 @@ import { deletionReading } from '../deletion/deletions.js'
 import { ARGUMENT, type DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
 import { checkFirstEncrypted } from './tightening.js'
+import { Undeletions } from './undeletions.js'
 
 /** The addon looks for this name too, in `first_declaration()`. */
 export const DECLARATION = 'personal'
@@ -49,6 +49,7 @@ export async function readDeclaration(state: StateLog): Promise<string> {
 
 export class DeclarationRecord {
   readonly ranges: EncryptedRangesRecord
+  readonly undeletions: Undeletions
   readonly #context: () => WriterContext
   /** Changes and reloads have separate mutexes, because a node reloads the history while it applies its own change. */
   readonly #changing = new Mutex()
@@ -57,6 +58,7 @@ export class DeclarationRecord {
   constructor(context: () => WriterContext) {
     this.#context = context
     this.ranges = new EncryptedRangesRecord(context)
+    this.undeletions = new Undeletions(context, (outdated) => this.declare({ facts: {}, outdated }))
   }
 
   get #history(): DeclarationHistory {
@@ -84,28 +86,6 @@ export class DeclarationRecord {
       await this.reload()
       return RELOAD_MS
     })
-  }
-
-  /**
-   * Runs an undeletion. No check has seen deleted events, so if a fact gets any back, its fields are checked again. A
-   * repeated call cannot tell what its first attempt has restored.
-   */
-  async whileUndeleting<T>(isRepeated: boolean, undelete: () => Promise<T>): Promise<T> {
-    const { session, addon } = this.#context()
-    const [facts, asOf] = [this.#history.facts, addon.newest()]
-    const countAll = () =>
-      Promise.all(facts.map((fact) => new LogQuery(session, [{ fact: [fact] }], { asOf }).count()))
-    const before = await countAll()
-    const result = await undelete()
-    try {
-      const after = await countAll()
-      const restored = facts.filter((_, nth) => isRepeated || after[nth] !== before[nth])
-      const outdated = this.#history.assumedClear.filter(([fact]) => restored.includes(fact))
-      if (outdated.length > 0) await this.declare({ facts: {}, outdated })
-    } catch (error) {
-      throw afterAppend(error)
-    }
-    return result
   }
 
   /** Passes the stored history to this thread's appends and reads, to the other threads, and to all clients. */

@@ -1,5 +1,5 @@
 // Checks the events that the check of a new clear field (loosening.ts) could not see, because they were stored later.
-// The writer does the same for undeleted events, in declaration-record.ts.
+// The writer does the same for undeleted events, in undeletions.ts.
 
 import { isUnknownCall } from '../../base/error-data.js'
 import { afterAppend } from '../../base/errors.js'

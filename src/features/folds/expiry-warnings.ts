@@ -101,7 +101,7 @@ async function matchesExpired(
   const missed = await countMissed(session, filters, range)
   if (missed === 0) return false
   const purged = await countPurged(session, filters, range)
-  // A deletion or compaction between the two counts may have lowered the second, so the first is repeated.
+  // A deletion or compaction since `missed` was counted may have lowered `purged`, so count `missed` again.
   if (missed > purged && (await countMissed(session, filters, range)) > purged) return true
   return (await countMissed(session, filters.filter(isCheckable), range)) > 0
 }
