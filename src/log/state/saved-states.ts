@@ -39,7 +39,7 @@ export interface SavedHead {
   /**
    * The fold that computed the state, or `'program'` if the application saved it. Older versions did not record this.
    */
-  readonly madeBy?: FoldFingerprint | 'program'
+  readonly madeBy?: FoldFingerprint | 'program' | undefined
   /** Set if the state is so large that it is stored in separate values. */
   readonly parts?: Parts | undefined
 }
