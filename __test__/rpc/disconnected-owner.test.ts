@@ -222,3 +222,21 @@ test('an overruled owner that reconnects in time keeps the consumer while its ha
   mayEnd.resolve()
   await eventually(() => expect(consumer.active).toBe(true))
 })
+
+test('a reset does not reserve a consumer for an owner whose grace period has passed', {
+  tags: 'slow',
+  timeout: 60_000,
+}, async () => {
+  const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
+  onTestFinished(() => relay.close())
+  const store = await serve(await openStore(folder), relay)
+  const client = await Store.connect(relay.url, { token: TOKENS.admin })
+  await welcomeUsers(client)
+  relay.target = undefined
+  relay.reset()
+  await eventually(async () => expect((await store.consumers.get('welcome'))?.running).toBe(false))
+  await Promise.all([sleep(3100), client.close().catch(() => {})])
+  await store.consumers.reset('welcome', { from: 'start' })
+  await store.close()
+  expect((await welcomeUsers(await openStore(folder))).active).toBe(true)
+})

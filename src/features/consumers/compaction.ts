@@ -25,7 +25,6 @@ import {
   readKeys,
   readRecord,
   readSummarizedKeys,
-  revoked,
 } from './state/records.js'
 
 export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
@@ -100,15 +99,15 @@ async function* outdatedKeys(
  * also has to load the records if it reconnects to another writer.
  */
 async function rewrite(
-  context: StoreContext,
+  context: ConsumerContext,
   name: string,
   tokens: readonly FencingToken[],
 ): Promise<void> {
-  const { state } = context
+  const { state, owners } = context
   const consumer = await readRecord(state, name)
   if (consumer === undefined) return
   const restsOn = await state.restsOn('consumer', name)
-  const holder = revoked(consumer.holder)
+  const holder = owners.revoked(name, consumer.holder)
   const save = (fields: Partial<ConsumerRecord>, keys: readonly NewValue[] = []) => {
     const value = encodeConsumer({ ...consumer, holder, ...fields })
     return state.commit([...keys, { kind: 'consumer', name, value, restsOn }], tokens)

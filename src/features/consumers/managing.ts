@@ -30,7 +30,6 @@ import {
   pageName,
   readKeys,
   readRecord,
-  revoked,
   unknownConsumer,
 } from './state/records.js'
 import { valuesOf } from './state/saving.js'
@@ -175,7 +174,7 @@ export function reset(
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
-    const holder = revoked(old?.holder)
+    const holder = context.owners.revoked(name, old?.holder)
     // The new `since` invalidates all records of waiting keys at once.
     const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull, holder })
     const keys = due ? [[PLACEHOLDER_KEY, encodeKey(PLACEHOLDER, since)] as const] : []
@@ -232,7 +231,7 @@ function changeStopped(
 ): Promise<void> {
   return context.owners.whileStopped(name, async (tokens) => {
     const stored = await knownRecord(context.state, name)
-    const record = { ...stored, holder: revoked(stored.holder) }
+    const record = { ...stored, holder: context.owners.revoked(name, stored.holder) }
     const state = ConsumerState.ofStopped(context, name, record, (saved) =>
       context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
     )

@@ -18,7 +18,7 @@ import { TIMEOUTS } from '../../../base/timeouts.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { FencingToken, NewValue } from '../../../log/writer.js'
 import type { ParkedSelection } from '../parked.js'
-import { type Owner, readRecord, revoked } from '../state/records.js'
+import { type Owner, readRecord } from '../state/records.js'
 import type { ConsumerRequest, OwnerCall, OwnerReply, RunningConsumerCalls } from './protocol.js'
 
 /**
@@ -27,6 +27,8 @@ import type { ConsumerRequest, OwnerCall, OwnerReply, RunningConsumerCalls } fro
  */
 const GRACE_MS = 3000
 const POLL_MS = 50
+/** The prefix of a revoked owner's id in a consumer's record. */
+const REVOKED = 'revoked '
 
 /** How long the writer waits for an owner's reply. Each parked key that the request affects adds a millisecond. */
 const answerMs = ({ only }: ConsumerRequest): number => TIMEOUTS.ownerReply + (only?.count ?? 0)
@@ -117,8 +119,7 @@ export class ConsumerOwners {
       const previous = (await readRecord(this.#state, name))?.holder
       const taken = this.#taken.get(name)
       const isOwn = (this.#grants.get(name)?.holding ?? previous?.holding) === holder.holding
-      // The name is reserved for the recorded owner, even if its id has been revoked since.
-      const isAwaited = revoked(previous)?.holding === revoked(holder)?.holding
+      const isAwaited = [holder.holding, REVOKED + holder.holding].includes(previous?.holding ?? '')
       const isReserved = !isAwaited && this.#mayReconnect(name, previous)
       const isFree = isOwn || (taken === undefined && !isReserved)
       if (isFree) return this.#run(name, own, !isStandby && call.isRepeated === true && !isOwn)
@@ -239,6 +240,19 @@ export class ConsumerOwners {
    */
   overrule(name: string, change: RecordsUpdate<void>): Promise<void> {
     return this.#changing.run(name, () => this.#change(name, change, true))
+  }
+
+  /**
+   * Returns the `holder` for a record that is changed without its owner. If that owner may still be handling events, the
+   * name stays reserved for it. But its id no longer matches, so every writer refuses its saves until it has loaded the
+   * record again.
+   */
+  revoked(name: string, owner: Owner | undefined): Owner | undefined {
+    if (owner === undefined || !(this.#taken.has(name) || this.#mayReconnect(name, owner)))
+      return undefined
+    if (owner.holding.startsWith(REVOKED)) return owner
+    // With `startedAt`, this owner would be warned that the consumer runs twice in its process.
+    return { holding: REVOKED + owner.holding, host: owner.host, pid: owner.pid }
   }
 
   async #change<T>(name: string, change: RecordsUpdate<T>, preempts: boolean): Promise<T> {

@@ -116,18 +116,6 @@ export interface Owner {
   readonly startedAt?: number | undefined
 }
 
-const REVOKED = 'revoked '
-
-/**
- * Returns the `holder` for a record that is changed without its owner. That owner may still be handling events, so the
- * name stays reserved for it. But its id no longer matches, so every writer refuses its saves until it has loaded the
- * record again. `startedAt` is left out, or this owner would be warned that the consumer runs twice in its process.
- */
-export function revoked(owner: Owner | undefined): Owner | undefined {
-  if (owner === undefined || owner.holding.startsWith(REVOKED)) return owner
-  return { holding: REVOKED + owner.holding, host: owner.host, pid: owner.pid }
-}
-
 // A release without timers must not run a consumer that has them, because it would deliver their events at once and
 // drop the queue. Such a release does refuse a consumer that has a waiting key and a different order, and quotes that
 // order in its error. So a consumer with timers is stored with this text as its order and with one placeholder key. Its
