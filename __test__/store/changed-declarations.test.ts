@@ -1,12 +1,21 @@
 // Each kind of change to a declaration of personal data, with its rollback: filters are right or refused.
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { Store } from '../../index.js'
+import { Store } from '../../index.js'
 import { DeclarationRecord } from '../../src/features/encryption/declaration-record.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
 import { keys, memoryVault, releases } from '../helpers/encryption.js'
-import { openStore, positions, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import {
+  embeddedContextOf,
+  openStore,
+  positions,
+  temporaryFolder,
+  testOfWriter,
+} from '../helpers/stores.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 
 const fact = 'registered'
 const declared = (more: object = {}) => ({ [fact]: { subject: 'entity', ...more } })
@@ -366,6 +375,47 @@ describe('encrypted values that the first check could not see', () => {
       await expectRefused(await open(CLEAR, { shared }))
     },
   )
+
+  testOfWriter('are noticed if they are undeleted while the declaration is recorded', async () => {
+    const vault = await memoryVault()
+    const older = await openStore(temporaryFolder(), {
+      encryption: { keys, vault, personal: SECRET },
+    } as never)
+    await older.append(ADA)
+    const { id } = await older.delete('user:1')
+    const { url } = await older.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
+    const { declare } = DeclarationRecord.prototype
+    const late = vi.spyOn(DeclarationRecord.prototype, 'declare')
+    onTestFinished(() => late.mockRestore())
+    late.mockImplementationOnce(async function (this: DeclarationRecord, request) {
+      await older.undelete(id as string)
+      return declare.call(this, request)
+    })
+    const encryption = { keys, vault, personal: CLEAR }
+    await using client = await Store.connect(url, { token: TOKENS.admin, encryption } as never)
+    await expectRefused(client)
+  })
+
+  testOfWriter('are noticed by another node if the undeleting node fails', async () => {
+    shrinkTimeouts({ nodeGone: 300 })
+    const [journal, vault] = [new MemoryJournal(), await memoryVault()]
+    const open = (personal: object) =>
+      Store.open(temporaryFolder(), {
+        journal: journal.way(),
+        encryption: { keys, vault, personal },
+      } as never)
+    await using failing = await open(SECRET)
+    await failing.append(ADA)
+    const { id } = await failing.delete('user:1')
+    await using survivor = await open(CLEAR)
+    await failing.sync()
+    vi.spyOn(embeddedContextOf(failing).declaration, 'declare').mockRejectedValue(
+      new Error('Gone.'),
+    )
+    await expect(failing.undelete(id as string)).rejects.toThrow('Gone.')
+    await failing.close()
+    await eventually(() => expectRefused(survivor))
+  })
 
   test.each(['before', 'after'])(
     'are noticed if they are imported %s the declaration',

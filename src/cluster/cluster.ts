@@ -14,6 +14,7 @@ import { TIMEOUTS } from '../base/timeouts.js'
 import { compactFinal } from '../features/deletion/compact.js'
 import type { DeletionContext } from '../features/deletion/context.js'
 import { DECLARATION, type DeclaringContext } from '../features/encryption/declaration-record.js'
+import { UNDELETING } from '../features/encryption/undeletions.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { newCorrection } from '../log/state/corrections.js'
 import type { ClusterStats } from '../types/index.js'
@@ -174,6 +175,7 @@ export class Cluster {
       else if (name.startsWith(REQUESTS)) await this.requests.changed(name)
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === DECLARATION) await this.#context.declaration.reload()
+      else if (name === UNDELETING) this.#context.declaration.undeletions.recoverLater()
       else if (name === FINAL) this.#compaction.wake()
     }
     // A node of 0.2.0 does not record its corrections, so the newer ones do that for it.

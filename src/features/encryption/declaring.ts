@@ -20,6 +20,14 @@ import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
 import { checkLateEvents, checkOvertakenAppends, without } from './late-events.js'
 import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
+import { fieldsChangedSince } from './undeletions.js'
+
+/** The findings of a check, and the state of the log in which it began. */
+interface Check {
+  readonly head: number
+  readonly deletionEpoch: number
+  readonly findings: FieldFindings
+}
 
 /**
  * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
@@ -49,15 +57,19 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
     warning: { code: CODE, text },
     listedIn: session.health.failingTasks,
   })
-  let checked: { readonly head: number; readonly findings: FieldFindings } | undefined
+  let checked: Check | undefined
   let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
       if (!needsRecheck && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
-      checked ??= { head: await newestPosition(session), findings: await checkLoosening(store) }
-      const { head, findings } = checked
+      checked ??= {
+        head: await newestPosition(session),
+        deletionEpoch: session.native.deletionEpoch,
+        findings: await checkLoosening(store),
+      }
+      const { head, deletionEpoch, findings } = checked
       const facts = Object.fromEntries(own)
       await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
       // Another process may have appended during the check, and ended before it learnt of this version.
@@ -65,6 +77,9 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
       const added = without(assumedClear, history.assumedClear)
       if (added.length > 0 && (await newestPosition(session)) > head)
         await checkLateEvents(store, added)
+      // An undeletion during the check did not know these fields yet.
+      const outdated = await fieldsChangedSince(session, added, head, deletionEpoch)
+      if (outdated.length > 0) await writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
       checked = undefined
       needsRecheck = false
     } catch (error) {

@@ -6,11 +6,29 @@
 
 import { afterAppend } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
+import { setTimeout } from '../../base/platform.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
 import type { WriterContext } from '../../log/context.js'
 import type { FactField } from '../../log/personal/read/declaration-history.js'
+import type { Session } from '../../log/read/session.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
-const UNDELETING = 'undeleting'
+export const UNDELETING = 'undeleting'
+
+/** Returns the fields whose fact has events up to `head` that may have been deleted, redacted or restored since `epoch`. */
+export async function fieldsChangedSince(
+  session: Session,
+  fields: readonly FactField[],
+  head: number,
+  epoch: number,
+): Promise<FactField[]> {
+  const changed: FactField[] = []
+  for (const field of fields) {
+    const events = { filters: [{ fact: [field[0]] }], version: head, forgettings: epoch }
+    if (await isOutdated(session, events, undefined, true)) changed.push(field)
+  }
+  return changed
+}
 
 export class Undeletions {
   readonly #context: () => WriterContext
@@ -47,8 +65,8 @@ export class Undeletions {
    * disk is full. The next opening or undeletion then tries again.
    */
   async recover(): Promise<void> {
-    const { info, queue } = this.#context()
-    if (queue.declarations.history.assumedClear.length === 0) return
+    const { info, session, queue } = this.#context()
+    if (session.closed || queue.declarations.history.assumedClear.length === 0) return
     const finishing = this.#mutex
       .run(async () => {
         const epoch = await this.#savedEpoch()
@@ -57,6 +75,11 @@ export class Undeletions {
       .catch(() => {})
     // A node opens without its journal too, so it must not wait for a commit.
     if (!info.isNode) await finishing
+  }
+
+  /** A node calls this when the saved epoch changes, because the node that has saved it may never open again. */
+  recoverLater(): void {
+    setTimeout(() => void this.recover(), TIMEOUTS.nodeGone).unref()
   }
 
   async #savedEpoch(): Promise<number | undefined> {
@@ -69,12 +92,8 @@ export class Undeletions {
 
   async #finish(epoch: number): Promise<void> {
     const { session, state, addon, queue } = this.#context()
-    const restored: FactField[] = []
-    for (const field of queue.declarations.history.assumedClear) {
-      const events = { filters: [{ fact: [field[0]] }], version: addon.newest() }
-      if (await isOutdated(session, { ...events, forgettings: epoch }, undefined, true))
-        restored.push(field)
-    }
+    const { assumedClear } = queue.declarations.history
+    const restored = await fieldsChangedSince(session, assumedClear, addon.newest(), epoch)
     if (restored.length > 0) await this.#markUnchecked(restored)
     await state.set('node', UNDELETING, undefined, -1)
   }
