@@ -377,18 +377,20 @@ describe('encrypted values that the first check could not see', () => {
   )
 
   testOfWriter('are noticed if they are undeleted while the declaration is recorded', async () => {
-    const vault = await memoryVault()
-    const older = await openStore(temporaryFolder(), {
+    const [path, vault] = [temporaryFolder(), await memoryVault()]
+    const older = await openStore(path, {
       encryption: { keys, vault, personal: SECRET },
     } as never)
     await older.append(ADA)
     const { id } = await older.delete('user:1')
-    const { url } = await older.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
+    await older.close()
+    const keyless = await openStore(path)
+    const { url } = await keyless.serve({ host: '127.0.0.1', port: 0, tokens: tokensFile() })
     const { declare } = DeclarationRecord.prototype
     const late = vi.spyOn(DeclarationRecord.prototype, 'declare')
     onTestFinished(() => late.mockRestore())
     late.mockImplementationOnce(async function (this: DeclarationRecord, request) {
-      await older.undelete(id as string)
+      await keyless.undelete(id as string)
       return declare.call(this, request)
     })
     const encryption = { keys, vault, personal: CLEAR }
