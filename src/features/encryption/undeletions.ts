@@ -1,5 +1,5 @@
-// Has stored events checked again after an undeletion. A check of a clear field (loosening.ts) cannot see deleted or
-// redacted events, and those may have the field encrypted.
+// Marks clear fields as unchecked after an undeletion. Their check (loosening.ts) cannot see deleted or redacted
+// events, and those may have the field encrypted.
 //
 // An undeletion and the change of the history cannot be one commit. So the writer first saves the deletion epoch, and
 // removes it once the history is up to date. A writer that finds it when it opens the store finishes the work.
