@@ -30,6 +30,8 @@ const NEAR_BYTES: u64 = 64 << 10;
 struct TailerState {
     /// HEAD, opened once it exists: a store that is just being made has none yet.
     page: Option<Arc<PublishedPage>>,
+    /// The file of its segment stays open until the tailer moves on. A compaction may remove that
+    /// file at any time, and only earlier segments can be exchanged for their rewritten files.
     end: End,
     /// CRC that ends there. It shows whether the log still goes on from there.
     last_crc: Option<u32>,

@@ -206,8 +206,10 @@ impl Shared {
             return;
         }
         let layout = self.layout();
-        // A tailer keeps the local file of its segment until it has read all frames, so that it never needs the bucket.
-        let unfinished = layout.segments.last().is_some_and(|last| !last.is_sealed());
+        // A tailer keeps the file of its segment until it moves on, so that it never needs the bucket
+        // and no compaction can take the file away.
+        let is_tailed = self.tailer.get().is_some();
+        let unfinished = layout.segments.last().is_some_and(|last| is_tailed || !last.is_sealed());
         let finished = layout.segments.len() - usize::from(unfinished);
         layout.segments.iter().take(finished).for_each(|segment| segment.follow_form(latest));
     }

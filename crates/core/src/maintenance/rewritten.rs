@@ -67,7 +67,10 @@ fn take_sealed(shared: &Shared) -> Result<Taken> {
                 let index = open_rewritten(shared, &layout, *listed)?;
                 is_whole &= index.is_some();
                 taken.any |= index.is_some();
-                index.map_or(Ok(()), |index| take(shared, &layout, &index))?;
+                if let Some(index) = index {
+                    index.segment().may_close(&shared.fs, Some(index.summary().next_position()));
+                    take(shared, &layout, &index)?;
+                }
             }
         }
         // Otherwise files were rewritten again meanwhile, so reread the manifest.
@@ -146,13 +149,13 @@ fn open_rewritten(
 }
 
 /// Opens the index of a segment that the writer has sealed, and prepares the segment for reads
-/// through it. Returns `None` if the index is missing or does not match.
+/// through it. The segment's file stays open. Returns `None` if the index is missing or does not
+/// match.
 pub(crate) fn sealed_index(shared: &Shared, segment: &Arc<Segment>) -> Option<Arc<IndexFile>> {
     segment.set_sealed();
     let index = IndexFile::open(&shared.fs, &segment.index_path(), segment, HEADER_PAGE)
         .filter(|index| index.matches_log().unwrap_or(false))?;
     segment.advance(index.extent().end);
-    segment.may_close(&shared.fs, Some(index.summary().next_position()));
     Some(Arc::new(index))
 }
 

@@ -270,10 +270,10 @@ impl Segment {
         let Some(fs) = self.fs.get() else {
             return Err(self.damaged(0, 0, "the segment is not open"));
         };
-        if fs.kind(&self.path).at(&self.path)?.is_none() {
-            return Ok(None);
-        }
-        let file = fs.open(&self.path, OpenMode::Read).at(&self.path)?;
+        let file = match fs.open(&self.path, OpenMode::Read) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.at(&self.path)?,
+        };
         self.form.note(&*file);
         Ok(Some(file))
     }

@@ -1,5 +1,5 @@
-//! A file system in memory that calls a watcher before each operation. The watcher can delay the
-//! operation or make it fail.
+//! A file system, in memory by default, that calls a watcher before each operation. The watcher can
+//! delay the operation or make it fail.
 
 use std::fmt::Debug;
 use std::io;
@@ -46,8 +46,8 @@ pub(crate) trait Watcher: Debug + Send + Sync {
 
 /// The watched file system.
 #[derive(Debug)]
-pub(crate) struct WatchedFs<W> {
-    pub(crate) inner: Arc<MemoryFs>,
+pub(crate) struct WatchedFs<W, F = MemoryFs> {
+    pub(crate) inner: Arc<F>,
     pub(crate) watcher: Arc<W>,
 }
 
@@ -57,7 +57,7 @@ impl<W: Watcher> WatchedFs<W> {
     }
 }
 
-impl<W: Watcher + 'static> Fs for WatchedFs<W> {
+impl<W: Watcher + 'static, F: Fs> Fs for WatchedFs<W, F> {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.watcher.before(path, Operation::Open(mode))?;
         let inner = self.inner.open(path, mode)?;

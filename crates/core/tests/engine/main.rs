@@ -9,6 +9,7 @@ mod backup_races;
 mod changed_files;
 mod cold;
 mod compacting;
+mod compaction_races;
 mod compressing;
 mod damage;
 mod deduplication;
