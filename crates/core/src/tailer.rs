@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::error::{AtPath, Damage, Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::published::{HeadContents, PublishedPage};
-use crate::fs::{Moment, OpenMode, residency, wait_policy};
+use crate::fs::{Moment, OpenMode, SegmentForm, residency, wait_policy};
 use crate::index::{FrameScanResult, IndexFile, Part, Tail, follow_frames};
 use crate::limits::POSITION_MAX;
 use crate::log::{
@@ -30,8 +30,8 @@ const NEAR_BYTES: u64 = 64 << 10;
 struct TailerState {
     /// HEAD, opened once it exists: a store that is just being made has none yet.
     page: Option<Arc<PublishedPage>>,
-    /// The file of its segment stays open until the tailer moves on. A compaction may remove that
-    /// file at any time, and only earlier segments can be exchanged for their rewritten files.
+    /// Where reading continues. This segment's file stays open until the tailer moves on, because a
+    /// compaction may remove it, and only earlier segments can be exchanged for rewritten ones.
     end: End,
     /// CRC that ends there. It shows whether the log still goes on from there.
     last_crc: Option<u32>,
@@ -344,10 +344,10 @@ impl TailerState {
         }
         match shared.check_location(self.end.segment()) {
             // The log goes on in the next segment, whose file is checked the next time.
-            Err(_) if self.is_rewritten(shared) => {}
+            // The form comes first, because a compressed segment may be rewritten between the two.
             Err(_)
-                if shared.fs.form_of(&self.end.segment().path) != crate::fs::SegmentForm::Plain => {
-            }
+                if shared.fs.form_of(&self.end.segment().path) != SegmentForm::Plain
+                    || self.is_rewritten(shared) => {}
             checked => checked?,
         }
         self.look_by_path(shared);
@@ -358,18 +358,24 @@ impl TailerState {
     /// Whether the writer has sealed the segment that is being read, and written it again.
     fn is_rewritten(&self, shared: &Shared) -> bool {
         let own = &self.end.segment().header;
-        let manifest = Manifest::read(&*shared.fs, &shared.directory).ok().flatten();
-        let listed = manifest.filter(|manifest| manifest.store_id == shared.store_id);
-        let listed = listed.and_then(|manifest| manifest.next_after(own.number - 1));
-        let Some((number, generation)) = listed else { return false };
-        // Generations of a backup that was copied over the store are 2^32 apart.
-        let is_later = generation > own.generation && generation >> 32 == own.generation >> 32;
-        let joined = || {
-            let path = shared.segments_directory().join(file_name(number, generation));
-            let opened = shared.open_segment(&path, OpenMode::Read);
-            opened.is_ok_and(|page| page.is_ok_and(|new| new.header.stands_for(own.number)))
+        let listed = || {
+            let manifest = Manifest::read(&*shared.fs, &shared.directory).ok().flatten()?;
+            manifest.next_after(own.number - 1).filter(|_| manifest.store_id == shared.store_id)
         };
-        if number == own.number { is_later } else { joined() }
+        let mut tried = None;
+        // The listed file may be rewritten again before it is opened.
+        while let Some((number, generation)) = listed().filter(|listed| Some(*listed) != tried) {
+            if number == own.number {
+                // Generations of a backup that was copied over the store are 2^32 apart.
+                return generation > own.generation && generation >> 32 == own.generation >> 32;
+            }
+            let path = shared.segments_directory().join(file_name(number, generation));
+            if let Ok(Ok(joined)) = shared.open_segment(&path, OpenMode::Read) {
+                return joined.header.stands_for(own.number);
+            }
+            tried = Some((number, generation));
+        }
+        false
     }
 
     /// Reopens HEAD by its path if the writer has moved on to another file. That happens if HEAD
@@ -418,8 +424,8 @@ impl TailerState {
                     break;
                 }
                 let header = &self.end.segment().header;
-                if header.is_compacted && header.number == published.segment {
-                    // The segment was sealed and rewritten since HEAD was read, so that offset
+                if header.is_compacted && header.number >= published.segment {
+                    // The segment that HEAD named was sealed and rewritten since, so its offset
                     // refers to the old file.
                     *published = self.published(shared).unwrap_or(*published);
                 }
@@ -429,7 +435,7 @@ impl TailerState {
             if self.end.offset() >= limit {
                 break;
             }
-            self.end.segment().remap_if_stale(&shared.fs, self.end.offset())?;
+            self.end.segment().avoid_stale_map(self.end.offset())?;
             let scanned = self.index_up_to(limit)?;
             self.report(shared, &scanned.damage)?;
             if let Some(reason) = scanned.stop {

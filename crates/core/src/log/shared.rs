@@ -206,12 +206,12 @@ impl Shared {
             return;
         }
         let layout = self.layout();
-        // A tailer keeps the file of its segment until it moves on, so that it never needs the bucket
-        // and no compaction can take the file away.
+        // A tailer keeps its segment's open file until it moves on. A compaction may remove the
+        // segment before the new form is opened, and a cold form would make it wait for the bucket.
         let is_tailed = self.tailer.get().is_some();
-        let unfinished = layout.segments.last().is_some_and(|last| is_tailed || !last.is_sealed());
-        let finished = layout.segments.len() - usize::from(unfinished);
-        layout.segments.iter().take(finished).for_each(|segment| segment.follow_form(latest));
+        let keeps_last = layout.segments.last().is_some_and(|last| is_tailed || !last.is_sealed());
+        let count = layout.segments.len() - usize::from(keeps_last);
+        layout.segments.iter().take(count).for_each(|segment| segment.follow_form(latest));
     }
 
     /// Begins to keep the segments that are replaced from now on.

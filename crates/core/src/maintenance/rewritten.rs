@@ -149,8 +149,8 @@ fn open_rewritten(
 }
 
 /// Opens the index of a segment that the writer has sealed, and prepares the segment for reads
-/// through it. The segment's file stays open. Returns `None` if the index is missing or does not
-/// match.
+/// through it. The segment's file stays open until [`Segment::may_close`] is called. Returns `None`
+/// if the index is missing or does not match.
 pub(crate) fn sealed_index(shared: &Shared, segment: &Arc<Segment>) -> Option<Arc<IndexFile>> {
     segment.set_sealed();
     let index = IndexFile::open(&shared.fs, &segment.index_path(), segment, HEADER_PAGE)

@@ -226,7 +226,9 @@ impl Segment {
             self.next_position.get_or_init(|| next_position);
         }
         borrowing(|| {
-            if let Some(opened) = self.opened.if_open() {
+            if let Some(opened) = self.opened.if_open()
+                && !self.avoids_map.load(Ordering::Relaxed)
+            {
                 opened.keep_map_alone();
             }
         });
@@ -360,10 +362,13 @@ impl Segment {
         }
     }
 
-    /// Remaps the file if the map lacks the frame that was written at an offset. On overlayfs,
-    /// which containers use, the first write copies the file, and an earlier map still shows the
-    /// original.
-    pub(crate) fn remap_if_stale(&self, fs: &Arc<dyn Fs>, offset: u64) -> Result<()> {
+    /// Switches to read calls if the map lacks the frame that was written at an offset. On
+    /// overlayfs, which containers use, the first write copies the file, and an earlier map still
+    /// shows the original. The file is not opened again, because a compaction may have removed it.
+    pub(crate) fn avoid_stale_map(&self, offset: u64) -> Result<()> {
+        if self.avoids_map.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let mut written = [0; HEADER_LEN];
         if read_exact_at(&*self.file()?, &mut written, offset).is_err() {
             // The next read reports what is wrong.
@@ -377,8 +382,7 @@ impl Segment {
             })
         });
         if is_old {
-            self.fs.get_or_init(|| Arc::clone(fs));
-            self.opened.close();
+            self.avoid_map();
         }
         Ok(())
     }

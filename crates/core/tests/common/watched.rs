@@ -46,7 +46,7 @@ pub(crate) trait Watcher: Debug + Send + Sync {
 
 /// The watched file system.
 #[derive(Debug)]
-pub(crate) struct WatchedFs<W, F = MemoryFs> {
+pub(crate) struct WatchedFs<W, F: ?Sized = MemoryFs> {
     pub(crate) inner: Arc<F>,
     pub(crate) watcher: Arc<W>,
 }
@@ -57,7 +57,17 @@ impl<W: Watcher> WatchedFs<W> {
     }
 }
 
-impl<W: Watcher + 'static, F: Fs> Fs for WatchedFs<W, F> {
+impl<W: Watcher + 'static, F: Fs + ?Sized> Fs for WatchedFs<W, F> {
+    fn hold(
+        &self,
+        directory: &Path,
+        kept: &'static [&'static str],
+    ) -> io::Result<Option<Arc<dyn Fs>>> {
+        let watcher = Arc::clone(&self.watcher);
+        let held = self.inner.hold(directory, kept)?;
+        Ok(held.map(|inner| Arc::new(WatchedFs { inner, watcher }) as _))
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.watcher.before(path, Operation::Open(mode))?;
         let inner = self.inner.open(path, mode)?;
@@ -150,6 +160,10 @@ impl<W: Watcher> File for WatchedFile<W> {
 
     fn release(&self, range: Range<u64>) -> io::Result<()> {
         self.inner.release(range)
+    }
+
+    fn check_location(&self) -> io::Result<()> {
+        self.inner.check_location()
     }
 
     fn map(&self) -> io::Result<Option<Map>> {

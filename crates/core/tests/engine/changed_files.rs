@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tetralog_core::fs::{DiskFs, File, Fs, Kind, Map, OpenMode};
-use tetralog_core::{Error, Store, StoreOptions, SystemHost};
+use tetralog_core::{Error, Removal, Store, StoreOptions, SystemHost};
 
 use crate::common::{self, all, append, copy_dir, event, relaxed};
+use crate::compacting::{compact, delete};
 
 /// Overlayfs, the file system of containers: the first change of a file of the image makes a copy of it. A process
 /// with the file open then reads the copy, but a mapping from before shows the old file.
@@ -89,10 +90,9 @@ impl File for Overlaid {
     }
 }
 
-#[test]
-fn a_reader_of_an_image_follows_the_writer_of_its_container() {
-    let directory = tempfile::tempdir().unwrap();
-    let (image, container) = (directory.path().join("image"), directory.path().join("container"));
+/// Opens a reader on an image with five events, and then the writer of its container.
+fn reader_and_writer_of_a_container(directory: &Path) -> (Store, Store) {
+    let (image, container) = (directory.join("image"), directory.join("container"));
     let store = Store::open(&image, relaxed()).unwrap();
     for _ in 0..5 {
         append(&store, &[event("order:1", "changed", b"one")]).unwrap();
@@ -108,7 +108,24 @@ fn a_reader_of_an_image_follows_the_writer_of_its_container() {
     assert_eq!(all(&reader).unwrap().len(), 5);
 
     overlay.is_changed.store(true, Ordering::Relaxed);
-    let writer = Store::open(&container, relaxed()).unwrap();
+    (reader, Store::open(&container, relaxed()).unwrap())
+}
+
+#[test]
+fn a_reader_of_an_image_follows_a_compaction_that_has_removed_its_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (reader, writer) = reader_and_writer_of_a_container(directory.path());
+    append(&writer, &[event("order:2", "placed", b"two")]).unwrap();
+    delete(&writer, "order:2", &Removal::Delete);
+    compact(&writer);
+    assert_eq!(all(&reader).unwrap(), all(&writer).unwrap());
+    assert!(reader.damage().is_empty());
+}
+
+#[test]
+fn a_reader_of_an_image_follows_the_writer_of_its_container() {
+    let directory = tempfile::tempdir().unwrap();
+    let (reader, writer) = reader_and_writer_of_a_container(directory.path());
     for length in 6..10 {
         append(&writer, &[event("order:2", "placed", b"two")]).unwrap();
         let seen = all(&reader).unwrap();

@@ -19,12 +19,12 @@ fn nothing() -> Vec<u8> {
     submission.finish()
 }
 
-fn delete(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
+pub(crate) fn delete(store: &Store, entity: &str, removal: &Removal) -> [u8; 16] {
     let read = store.read(ReadSpec::new(Subject::Stream(entity.to_owned()))).unwrap();
     store.delete(&read, removal, nothing()).unwrap().id
 }
 
-fn compact(store: &Store) -> Compacted {
+pub(crate) fn compact(store: &Store) -> Compacted {
     store.compact(Compaction::All, false, &Unobserved).unwrap()
 }
 

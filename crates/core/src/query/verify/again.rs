@@ -5,6 +5,7 @@ use super::{Target, Verification, VerifyReport};
 use crate::error::{Error, Result};
 use crate::maintenance;
 use crate::query::plan::ReadPlan;
+use crate::segment::Segment;
 
 /// The state of the verification before the current segment, or before the current step through an
 /// entity's events.
@@ -12,7 +13,7 @@ use crate::query::plan::ReadPlan;
 pub(super) struct RestartPoint {
     report: VerifyReport,
     bytes: u64,
-    /// Number of the segment among those of the view, or the next version of the entity.
+    /// The first number that the segment stands for, or the next version of the entity.
     next: u64,
 }
 
@@ -26,6 +27,28 @@ impl Verification {
     /// Saves the current state as the point to restart from.
     pub(super) fn mark(&mut self, next: u64) {
         self.mark = RestartPoint { report: self.report.clone(), bytes: self.bytes, next };
+    }
+
+    /// Saves the state before a segment.
+    pub(super) fn mark_segment(&mut self, segment: &Segment) {
+        self.mark(segment.header.first_number);
+        let mut mark = self.mark.clone();
+        mark.report.damage = Vec::new();
+        self.segment_marks.push(mark);
+    }
+
+    /// Returns the place of the marked segment in the view. If that segment was merged with earlier
+    /// ones, the mark moves back to the first of them, so that no event is counted twice.
+    fn find_marked_segment(&mut self) -> usize {
+        let segments = self.view.segments();
+        let nth = segments.partition_point(|segment| segment.header.number < self.mark.next);
+        let first = segments.get(nth).map_or(self.mark.next, |segment| segment.header.first_number);
+        let kept = self.segment_marks.partition_point(|mark| mark.next < first);
+        if let Some(mut earlier) = self.segment_marks.drain(kept..).next() {
+            earlier.report.damage = std::mem::take(&mut self.mark.report.damage);
+            self.mark = earlier;
+        }
+        nth
     }
 
     /// Whether damage was found since the mark.
@@ -48,17 +71,17 @@ impl Verification {
             return Ok(false);
         }
         self.view = self.shared.view().with_hidden_events().cut(self.view.end());
-        (self.report, self.bytes) = (self.mark.report.clone(), self.mark.bytes);
-        self.damage_index = Default::default();
         match &mut self.target {
-            Target::Log { segment, cursor } => {
-                (*segment, *cursor) = (self.mark.next as usize, None);
+            Target::Log { .. } => {
+                self.target = Target::Log { segment: self.find_marked_segment(), cursor: None };
             }
             Target::Entity { plan, spec, .. } => {
                 spec.from = Some(self.mark.next);
                 *plan = ReadPlan::new(spec, &self.view)?;
             }
         }
+        (self.report, self.bytes) = (self.mark.report.clone(), self.mark.bytes);
+        self.damage_index = Default::default();
         Ok(true)
     }
 }

@@ -45,7 +45,6 @@ impl Verification {
             let Some(current) = view.segments().get(*segment) else {
                 return Ok(true);
             };
-            let nth = *segment as u64;
             let Some(mut at) = cursor.take() else {
                 let skips = self.skips_cold && current.is_cold()?;
                 match current.verify_cold_file().and_then(|()| FrameCursor::new(current)) {
@@ -55,12 +54,12 @@ impl Verification {
                     }
                     Ok(begun) => {
                         *cursor = Some(begun);
-                        self.mark(nth);
+                        self.mark_segment(current);
                         self.all_damaged(current.header_damage().into_iter().collect());
                     }
                     Err(Error::Corrupt { damage }) => {
                         *segment += 1;
-                        self.mark(nth);
+                        self.mark_segment(current);
                         self.bytes += current.end() - HEADER_PAGE;
                         self.all_damaged(damage);
                         return Ok(false);

@@ -44,6 +44,8 @@ pub struct Verification {
     /// number of entries mapped so far.
     damage_index: (HashMap<(u64, u64), usize>, usize),
     mark: RestartPoint,
+    /// The marks of the segments so far, without their lists of damage.
+    segment_marks: Vec<RestartPoint>,
     bytes: u64,
     total: u64,
     skips_cold: bool,
@@ -95,6 +97,7 @@ impl Verification {
             report,
             damage_index: Default::default(),
             mark,
+            segment_marks: Vec::new(),
             bytes: 0,
             total,
             skips_cold: false,
