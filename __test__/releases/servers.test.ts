@@ -1,0 +1,121 @@
+// The journals and SQL checkpoints that each release has written, replayed into real servers.
+import { jetstreamManager } from '@nats-io/jetstream'
+import sqlite from 'node-sqlite3-wasm'
+import pg from 'pg'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { Journal } from '../../index.js'
+import { natsJournal } from '../../src/journals/nats.js'
+import { postgresJournal } from '../../src/journals/postgres.js'
+import { projectInto } from '../../src/sql/index.js'
+import {
+  hasNats,
+  hasPostgres,
+  type Postgres,
+  startNats,
+  startPostgres,
+} from '../helpers/journal-servers.js'
+import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { counter, filtersFor, rowPerEvent } from './application.mjs'
+import { expectToContinue, WORKLOAD_WARNINGS } from './continuing.js'
+import { Fixture, releasesWith } from './fixtures.js'
+
+allowWarnings('TETRALOG_JOURNAL_UNSAFE', 'TETRALOG_PROJECTION_UNSAFE', ...WORKLOAD_WARNINGS)
+
+let postgres: Postgres
+
+beforeAll(async () => {
+  if (hasPostgres) postgres = await startPostgres()
+}, 120_000)
+afterAll(() => postgres?.stop())
+
+async function restorePostgres(fixture: Fixture): Promise<string> {
+  await postgres.query('DROP SCHEMA public CASCADE; CREATE SCHEMA public')
+  await postgres.query(fixture.text('postgres.sql'))
+  return postgres.connectionString
+}
+
+/** Each puts the journal of a fixture into its server, and returns a function that connects to it. */
+const JOURNALS: Record<string, (fixture: Fixture) => Promise<() => Journal>> = {
+  async postgres(fixture) {
+    const connectionString = await restorePostgres(fixture)
+    return () => postgresJournal({ name: 'shop', connectionString })
+  },
+  async nats(fixture) {
+    const { servers, connect, stop } = await startNats()
+    onTestFinished(stop)
+    const { config, messages } = JSON.parse(fixture.text('nats.json'))
+    const connection = await connect()
+    const manager = await jetstreamManager(connection)
+    await manager.streams.add(config)
+    for (const { subject, data } of messages)
+      await manager.jetstream().publish(subject, Buffer.from(data, 'hex'))
+    await connection.close()
+    return () => natsJournal({ name: 'shop', servers })
+  },
+}
+
+describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
+  for (const [kind, isInstalled] of [
+    ['postgres', hasPostgres],
+    ['nats', hasNats],
+  ] as const)
+    test.runIf(isInstalled)(
+      `continues over ${kind} on current, lagging and empty directories`,
+      async () => {
+        const fixture = new Fixture(release, kind)
+        const journal = await JOURNALS[kind](fixture)
+        const open = async (folder: string) => {
+          const node = await openStore(folder, { journal: journal() })
+          await node.sync()
+          return node
+        }
+        const folders = [temporaryFolder(), fixture.path('lagging'), fixture.path('store')]
+        const nodes = await Promise.all(folders.map(open))
+        for (const node of nodes) await fixture.expectReadings(node)
+        const chosen = kind === 'postgres' ? 0 : 2
+        await nodes[chosen].close()
+        await expectToContinue(fixture, () => open(folders[chosen]))
+        for (const [nth, node] of nodes.toSpliced(chosen, 1).entries()) {
+          const { state } = await node.execute(counter('hot'), 'hot', () => ({ fact: 'counted' }))
+          expect(state).toBe(7 + nth)
+          expect((await node.verify()).ok).toBe(true)
+        }
+      },
+      120_000,
+    )
+})
+
+describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
+  async function expectEachOnce(
+    fixture: Fixture,
+    database: object,
+    rowsOf: (text: string) => Promise<unknown[]>,
+  ) {
+    const store = await openStore(fixture.path('store'))
+    await fixture.expectReadings(store)
+    for (const filter of filtersFor('sql', fixture.has)) {
+      for (const event of [filter.miss, filter.hit(3)]) await store.append(event)
+      const options = { ...rowPerEvent(filter), reset: () => expect.unreachable() }
+      await using projection = await projectInto(store, database, options)
+      await projection.upTo()
+      const rows = await rowsOf(`SELECT position FROM ${options.name} ORDER BY position`)
+      expect(rows).toHaveLength(4)
+      expect(positions(rows)).toEqual(positions(await store.query(filter.match).toArray()))
+    }
+  }
+
+  test('apply each event once in SQLite', async () => {
+    const fixture = new Fixture(release, 'sql')
+    const database = new sqlite.Database(fixture.path('tables.sqlite'))
+    onTestFinished(() => database.close())
+    await expectEachOnce(fixture, database, async (text) => database.all(text))
+  })
+
+  test.runIf(hasPostgres)('apply each event once in PostgreSQL', async () => {
+    const fixture = new Fixture(release, 'sql')
+    const pool = new pg.Pool({ connectionString: await restorePostgres(fixture) })
+    onTestFinished(() => pool.end())
+    await expectEachOnce(fixture, pool, postgres.query)
+  })
+})

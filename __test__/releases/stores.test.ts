@@ -1,0 +1,120 @@
+// The directories, backups and buckets that each release has written are read whole, and work goes on with them.
+import { pathToFileURL } from 'node:url'
+import { describe, expect, test } from 'vitest'
+import { Store } from '../../index.js'
+import { coldFiles, compressedFiles } from '../helpers/compression.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+import { DAY_MS } from './application.mjs'
+import {
+  CHECKS,
+  deletions,
+  expectToContinue,
+  handledBy,
+  retention,
+  WORKLOAD_WARNINGS,
+} from './continuing.js'
+import { featuresOf } from './features.mjs'
+import { Fixture, RELEASES, releasesWith } from './fixtures.js'
+
+allowWarnings(...WORKLOAD_WARNINGS)
+
+const EVENT = { entity: 'later', fact: 'noted' }
+const bucketOf = (fixture: Fixture) => ({ url: pathToFileURL(fixture.path('bucket')).href })
+
+describe.each(RELEASES)('a store of %s', (release) => {
+  const has = featuresOf(release)
+
+  test.each([{}, { readOnly: true }])('shows the same with the options %j', async (options) => {
+    const fixture = new Fixture(release, 'plain')
+    await fixture.expectReadings(await openStore(fixture.path('store'), options))
+  })
+
+  test.each(CHECKS.filter(([, feature]) => has(feature)))('%s', async (_, __, check) => {
+    const fixture = new Fixture(release, 'plain')
+    const open = () => openStore(fixture.path('store'))
+    await check(await open(), fixture, open)
+  })
+
+  test.runIf(has('state'))('continues from its backup', async () => {
+    const fixture = new Fixture(release, 'plain')
+    await expectToContinue(fixture, () => openStore(fixture.path('backup')))
+  })
+
+  test.runIf(has('state'))('continues its incremental backup', async () => {
+    const fixture = new Fixture(release, 'plain')
+    await (await openStore(fixture.path('store'))).backup(fixture.path('backup'))
+    await fixture.expectReadings(await openStore(fixture.path('backup')))
+  })
+
+  test('keeps several segments, and more dead letters and timers than fit in memory', async () => {
+    const fixture = new Fixture(release, 'large')
+    const store = await openStore(fixture.path('store'))
+    await fixture.expectReadings(store)
+    const query = store.query({ payload: { number: 7 } })
+    expect(await query.toArray()).toMatchObject([{ entity: 'job:7' }])
+    if (has('indexes'))
+      await expect.poll(() => query.explain()).toMatchObject({ recordsTouched: 1 })
+    if (!has('state')) return
+    expect(await store.consumers.retry('parking')).toBe(1200)
+    expect(new Set(await handledBy(store, 'parking', {})).size).toBe(1200)
+    if (!has('timers')) return
+    let fired = 0
+    await store.consume('delayed', {}, () => fired++, { due: { afterMs: DAY_MS } })
+    await expect.poll(() => fired).toBe(1200)
+  })
+})
+
+describe.each(releasesWith('protection'))('a protected store of %s', (release) => {
+  test.each(['store', 'backup'])('is authentic, and extends its signed head: %s', async (name) => {
+    const fixture = new Fixture(release, 'signed')
+    const { integrity, head } = JSON.parse(fixture.text('secrets.json'))
+    const open = () => openStore(fixture.path(name), { integrity })
+    const store = await open()
+    await fixture.expectReadings(store)
+    await store.signHead()
+    const reopened = await retention(store, fixture, open)
+    await deletions(reopened, fixture, open)
+    const report = await reopened.verify({ since: head })
+    expect(report).toMatchObject({ ok: true, authenticated: report.events })
+  })
+})
+
+describe.each(releasesWith('buckets'))('of %s', (release) => {
+  test('a bucket is restored', async () => {
+    const [fixture, folder] = [new Fixture(release, 'bucket'), temporaryFolder()]
+    await Store.restore(bucketOf(fixture), folder)
+    await expectToContinue(fixture, () => openStore(folder))
+  })
+
+  test.each([
+    ['bucket', 'its directory'],
+    ['bucket', 'an empty directory'],
+    ['cold', 'its directory'],
+    ['cold', 'an empty directory'],
+  ])('the %s store continues its bucket in %s', async (name, where) => {
+    // The store notices that years have passed, and that an unpacked directory is a copy.
+    allowWarnings('TETRALOG_BUCKET')
+    const fixture = new Fixture(release, name)
+    const bucket = { ...bucketOf(fixture), ...(name === 'cold' && { localBytes: 0 }) }
+    const folder = where === 'its directory' ? fixture.path('store') : temporaryFolder()
+    const store = await openStore(folder, { bucket })
+    if (name === 'cold') expect(coldFiles(folder)).toHaveLength(2)
+    await fixture.expectReadings(store)
+    const { position } = await store.append(EVENT)
+    await store.close()
+    const restored = await openStore(temporaryFolder(), { bucket })
+    expect(await restored.latest(EVENT.entity)).toMatchObject({ position })
+    expect((await restored.verify()).ok).toBe(true)
+  })
+
+  test('compressed segments are read and purged', async () => {
+    const fixture = new Fixture(release, 'compressed')
+    expect(compressedFiles(fixture.path('store'))).toHaveLength(2)
+    const store = await openStore(fixture.path('store'))
+    await fixture.expectReadings(store)
+    await store.delete('job:1')
+    expect(await store.compact()).toMatchObject({ events: 1 })
+    expect(await store.all().toArray()).toHaveLength(29)
+  })
+})
