@@ -1,9 +1,10 @@
 // A journal in a directory, with a file for each item. It is for trying nodes on one machine: it is lost with that machine's
 // disk, and network file systems do not keep the promises that it depends on.
 import { createHash, randomUUID } from 'node:crypto'
-import { mkdirSync, watch } from 'node:fs'
+import { fsync, mkdirSync, watch } from 'node:fs'
 import { link, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import type { Journal, JournalItem } from 'tetralog'
 
 /** Items have at most 1,000,000 bytes, so these stay within the 16 MiB of a read. */
@@ -87,7 +88,8 @@ function unless(code: string): (error: NodeJS.ErrnoException) => undefined {
 
 async function sync(path: string, flags: string): Promise<void> {
   const file = await open(path, flags)
-  await file.sync().finally(() => file.close())
+  // Under Yarn's Plug'n'Play, file.sync() throws.
+  await promisify(fsync)(file.fd).finally(() => file.close())
 }
 
 /** Returns the highest number from 1 up for which something holds, which then holds for all below it too; or 0. */

@@ -13,6 +13,7 @@ const SIMULATION = `${root}__test__/deterministic/`
 const SEAMS = [
   [/^#binding$/, 'addon'],
   [/^node:fs\/promises$/, 'files'],
+  [/\/file-sync\.js$/, 'files'],
   [/\/invariant\.js$/, 'invariant'],
   [/\/platform\.js$/, 'platform'],
   [/\/web-socket-client\.js$/, 'network'],

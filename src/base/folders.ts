@@ -1,4 +1,5 @@
 import { open } from 'node:fs/promises'
+import { syncFile } from './file-sync.js'
 import { platform } from './platform.js'
 
 /** Syncs a directory, which makes the creation, renaming and removal of its files durable. */
@@ -6,5 +7,5 @@ export async function syncFolder(path: string): Promise<void> {
   // Node.js cannot sync a directory on Windows.
   if (platform === 'win32') return
   const folder = await open(path, 'r')
-  await folder.sync().finally(() => folder.close())
+  await syncFile(folder).finally(() => folder.close())
 }

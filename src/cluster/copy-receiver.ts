@@ -1,7 +1,9 @@
 // Receives the files that a node sends for a clone, verifies their hashes, and writes them to a folder.
+
 import { createHash } from 'node:crypto'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { syncFile } from '../base/file-sync.js'
 import { parseJson } from '../base/platform.js'
 import type { Progress } from '../types/index.js'
 import { type CopyLine, isCopied } from './copy-stream.js'
@@ -75,7 +77,7 @@ export async function receiveCopy(
         bytes += piece.length
         onProgress({ bytes, share: bytes / first.total })
       }
-      await file.sync()
+      await syncFile(file)
     } finally {
       await file.close()
     }

@@ -1,9 +1,11 @@
 // Gives a directory an id that none of its copies share. The id is a hash of a file's random content and its inode: a
 // backup lacks the file, and any other copy has a different inode.
+
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromSystem } from '../base/errors.js'
+import { syncFile } from '../base/file-sync.js'
 import { hashOf, randomId } from './items.js'
 
 export const NODE_FILE = 'NODE'
@@ -22,7 +24,7 @@ export async function directoryIdOf(directory: string, name: string): Promise<st
       if (word === '') {
         word = `${randomId()}\n`
         await file.write(word)
-        await file.sync()
+        await syncFile(file)
       }
       const { ino } = await file.stat({ bigint: true })
       return hashOf(Buffer.from(`${word}${ino}`)).slice(0, 32)

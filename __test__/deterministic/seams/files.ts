@@ -1,4 +1,4 @@
-// Replaces node:fs/promises for the product. Each call is a step, and works on the real files.
+// Replaces node:fs/promises and base/file-sync.ts for the product. Each call is a step, and works on the real files.
 import * as fs from 'node:fs'
 import { latency, note, sleep } from '../scheduler.js'
 
@@ -24,6 +24,9 @@ export const stat = inStep('stat', fs.statSync)
 export const unlink = inStep('unlink', fs.unlinkSync)
 export const writeFile = inStep('writeFile', fs.writeFileSync)
 
+export async function syncFile() {}
+export async function syncData() {}
+
 /** The result holds no descriptor, which a killed process would never close. */
 export const open = inStep('open', (path: string, flags: string) => {
   fs.closeSync(fs.openSync(path, flags))
@@ -37,7 +40,6 @@ export const open = inStep('open', (path: string, flags: string) => {
     write: inStep('write', (text: string) => fs.appendFileSync(path, text)),
     // The id of a node depends on an inode.
     stat: async () => ({ ino: 1n }),
-    async sync() {},
     async close() {},
   }
 })

@@ -3,6 +3,7 @@
 //
 // An unmounted disk must not be mistaken for an empty bucket. So the first put creates the folder but not its parent,
 // and it is an error if the parent is missing or the folder disappears.
+
 import type { Dir, Dirent } from 'node:fs'
 import {
   type FileHandle,
@@ -17,6 +18,7 @@ import {
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
+import { syncData, syncFile } from '../../base/file-sync.js'
 import { platform, randomBytes } from '../../base/platform.js'
 import type { Backend, BackendCall } from './backend.js'
 import type { PageVisitor, ReadExtent } from './bucket.js'
@@ -276,7 +278,7 @@ export class FolderBackend implements Backend {
    */
   async #sync(io: Io, folder: string): Promise<void> {
     if (platform === 'win32') return
-    const syncing = this.#withFile(io, folder, 'r', (file) => io(() => file.sync()))
+    const syncing = this.#withFile(io, folder, 'r', (file) => io(() => syncFile(file)))
     await syncing.catch(ignoring('EINVAL', 'ENOTSUP', 'ENOENT'))
   }
 
@@ -310,7 +312,7 @@ async function writeAll(io: Io, file: FileHandle, body: Uint8Array): Promise<voi
   do {
     const length = Math.min(PIECE_BYTES, body.length - done)
     done += (await io(() => file.write(body, done, length))).bytesWritten
-    await io(() => file.datasync())
+    await io(() => syncData(file))
   } while (done < body.length)
 }
 

@@ -7,6 +7,7 @@ import process from 'node:process'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
+import { syncFile } from '../../base/file-sync.js'
 import { randomBytes } from '../../base/platform.js'
 import { zstdCompressed } from './zstd.js'
 
@@ -81,7 +82,7 @@ async function writeFile(
   try {
     await writeAll(file, chunks, async () => {
       if (existing !== undefined) await copyPermissions(file, existing)
-      await file.sync()
+      await syncFile(file)
     })
     signal.throwIfAborted()
     await rename(temporary, target)
@@ -128,6 +129,7 @@ async function writeAll(
 /** Makes the rename durable, on systems that support it. */
 async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r').catch(() => undefined)
-  await directory?.sync().catch(() => {})
-  await directory?.close()
+  if (directory === undefined) return
+  await syncFile(directory).catch(() => {})
+  await directory.close()
 }
