@@ -74,6 +74,14 @@ function load() {
  * Next.js.
  */
 export function runtimeFiles(ending) {
+  try {
+    // Turbopack copies the files below without following their imports, so it needs the name of this optional package.
+    require.resolve(
+      /* webpackIgnore: true */ /* turbopackIgnore: false */ '@aws-sdk/credential-provider-node',
+    )
+  } catch {
+    // This block tells tracers that the package may be missing.
+  }
   const folder = dirname(fileURLToPath(import.meta.url))
   return [
     join(folder, `tetralog.${ending}.node`),
@@ -86,6 +94,7 @@ export function runtimeFiles(ending) {
     join(folder, 'dist/src/open/shared/blocking-thread.js'),
     join(folder, 'dist/src/server/thread.js'),
     join(folder, 'dist/src/open/bucket/thread.js'),
+    join(folder, 'dist/chunks'),
     join(folder, 'console'),
   ]
 }

@@ -11,6 +11,7 @@ import { writeCommonJsTypes } from './commonjs-types.mjs'
 import { buildAddon } from './napi.mjs'
 import { addonOf, ownPlatform } from './platforms/list.mjs'
 import { isMain, localCommand, root, run } from './run.mjs'
+import { writeShippedList } from './shipped.mjs'
 import { addonMark, isAddonCurrent, isDistCurrent, markDist } from './sources.mjs'
 import { checkToolchain } from './toolchain.mjs'
 
@@ -48,6 +49,7 @@ export async function compileIfOutdated() {
   rmSync(`${root}dist`, { recursive: true, force: true })
   if ((await run(compiler, ['-p', 'tsconfig.json'])) === 0 && (await bundle())) {
     writeCommonJsTypes()
+    writeShippedList()
     markDist()
     return true
   }

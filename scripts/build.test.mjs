@@ -50,7 +50,7 @@ beforeEach(() => {
   // These arguments are the profile and the output folder.
   tool('napi', 'touch ran/$6; echo "$TETRALOG_BUILT_FROM" > $8/tetralog.node')
   tool('tsc', 'touch ran/tsc; mkdir -p dist && touch dist/index.js')
-  tool('rolldown', '')
+  tool('rolldown', `echo '{ "path": "dist/index.js" }' > dist/bundles.jsonl`)
 })
 
 afterEach(() => rmSync(clone, { recursive: true }))

@@ -1,8 +1,11 @@
 // @ts-check
 // Bundles the compiled entry points in place, because Node.js loads a few files three times as fast as some two hundred.
 import { readFileSync } from 'node:fs'
+import { posix } from 'node:path'
+import { root } from './run.mjs'
+import { recordBundles } from './shipped.mjs'
 
-/** @import { RolldownOptions } from 'rolldown' */
+/** @import { Plugin, RolldownOptions } from 'rolldown' */
 
 /** The command and the worker threads. They share chunks, so that the package has their code once. */
 const PROGRAMS = [
@@ -11,6 +14,15 @@ const PROGRAMS = [
   'src/open/shared/blocking-thread',
   'src/open/shared/writer-thread',
   'src/server/thread',
+]
+
+/** The public entries for Node.js beside the main one. They share chunks too. */
+const EXTENSIONS = [
+  'src/emmett/index',
+  'src/journals/nats',
+  'src/journals/postgres',
+  'src/sql/index',
+  'src/testing/index',
 ]
 
 /**
@@ -33,6 +45,52 @@ const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')
  * V8 keeps the text of a module in memory, with two bytes for every character if one of them needs two. So a bundle gets
  * no comments, and only ASCII.
  *
+ * @type {Plugin}
+ */
+const ASCII = {
+  name: 'ascii',
+  generateBundle(_, files) {
+    for (const file of Object.values(files)) {
+      if (file.type === 'chunk') file.code = file.code.replace(/[\u0080-\uffff]/g, escaped)
+    }
+  },
+}
+
+/** @type {Record<string, string>} */
+const LOADERS = {
+  '#binding': 'binding.mjs',
+  '#peers/nats': 'peers/nats.cjs',
+  '#peers/pg': 'peers/pg.cjs',
+}
+const PUBLIC = ['index', 'src/proof/index', ...EXTENSIONS].map((name) => `dist/${name}.js`)
+
+/**
+ * Leaves the loaders and the public entries in their own files, and imports them by relative paths. Under Yarn's
+ * Plug'n'Play, an ES module that `require()` loads cannot resolve names.
+ *
+ * @type {Plugin}
+ */
+const OWN_FILES = {
+  name: 'own-files',
+  resolveId(specifier, importer) {
+    if (importer === undefined) return null
+    const imported = posix.join(importer.replaceAll('\\', '/'), '..', specifier)
+    const file =
+      LOADERS[specifier] ?? PUBLIC.find((entry) => imported === root.replaceAll('\\', '/') + entry)
+    return file === undefined ? null : { id: `own:${file}`, external: true }
+  },
+  renderChunk: (code, { fileName }) =>
+    code.replace(/(?<=")own:([^"]+)/g, (_, file) =>
+      posix.relative(posix.dirname(`dist/${fileName}`), file).replace(/^(?!\.)/, './'),
+    ),
+}
+
+/** These settings keep ws from looking for two addons that Tetralog does not need. */
+const WITHOUT_WS_ADDONS = {
+  define: { 'process.env.WS_NO_BUFFER_UTIL': 'true', 'process.env.WS_NO_UTF_8_VALIDATE': 'true' },
+}
+
+/**
  * @param {readonly string[]} entries
  * @param {typeof WRITER_CHUNKS} groups
  * @returns {RolldownOptions}
@@ -40,7 +98,8 @@ const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')
 const bundleOf = (entries, groups = []) => ({
   input: Object.fromEntries(entries.map((name) => [name, `dist/${name}.js`])),
   platform: 'node',
-  external: ['#binding', '@aws-sdk/credential-provider-node', 'aws4', 'jose', 're2js', 'ws'],
+  external: ['@aws-sdk/credential-provider-node'],
+  transform: WITHOUT_WS_ADDONS,
   logLevel: 'warn',
   output: {
     dir: 'dist',
@@ -49,27 +108,22 @@ const bundleOf = (entries, groups = []) => ({
     keepNames: true,
     comments: false,
   },
-  plugins: [
-    {
-      // The command imports the other entries by their public names, so that they are not bundled twice.
-      name: 'entries',
-      resolveId(path) {
-        const [, journal, proof] =
-          /\/(?:journals\/(nats|postgres)|(proof)\/index)\.js$/.exec(path) ?? []
-        const name = journal ?? proof
-        return name === undefined ? null : { id: `tetralog/${name}`, external: true }
-      },
-    },
-    {
-      name: 'ascii',
-      generateBundle(_, files) {
-        for (const file of Object.values(files)) {
-          if (file.type === 'chunk') file.code = file.code.replace(/[\u0080-\uffff]/g, escaped)
-        }
-      },
-    },
-  ],
+  plugins: [OWN_FILES, ASCII, recordBundles],
 })
+
+/**
+ * The main entry loads ws with `require()`, when it first connects to a server.
+ *
+ * @type {RolldownOptions}
+ */
+const WEB_SOCKET = {
+  input: 'node_modules/ws/index.js',
+  platform: 'node',
+  transform: WITHOUT_WS_ADDONS,
+  logLevel: 'warn',
+  output: { file: 'dist/chunks/ws.cjs', format: 'cjs', comments: false },
+  plugins: [ASCII, recordBundles],
+}
 
 /** @param {string} name */
 function licenceOf(name) {
@@ -91,6 +145,7 @@ const PROOF = {
     comments: false,
     postBanner: ['@noble/ed25519', '@noble/hashes'].map(licenceOf).join('\n'),
   },
+  plugins: [recordBundles],
 }
 
 /**
@@ -104,6 +159,7 @@ const CLIENT = {
   onLog: (_level, log, report) => report('error', log),
   output: { file: 'dist/src/client/index.js', comments: false, minify: true },
   plugins: [
+    recordBundles,
     {
       name: 'only-own-synonyms',
       load: (path) =>
@@ -113,4 +169,11 @@ const CLIENT = {
 }
 
 // biome-ignore lint/style/noDefaultExport: rolldown requires one.
-export default [bundleOf(['index']), bundleOf(PROGRAMS, WRITER_CHUNKS), PROOF, CLIENT]
+export default [
+  bundleOf(['index']),
+  bundleOf(PROGRAMS, WRITER_CHUNKS),
+  bundleOf(EXTENSIONS),
+  WEB_SOCKET,
+  PROOF,
+  CLIENT,
+]

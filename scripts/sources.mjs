@@ -14,6 +14,8 @@ const DIST = [
   'tsconfig.json',
   'scripts/commonjs-types.mjs',
   'scripts/rolldown.config.mjs',
+  'scripts/shipped.mjs',
+  'package-lock.json',
   'index.ts',
   'src',
   'examples',

@@ -134,9 +134,11 @@ test.runIf(process.platform === 'linux')(
   },
 )
 
-test('the entry is one file, and gives bundlers no reason to make several', () => {
+test("the entry is one file beside the addon's loader, and gives bundlers no reason to make several", () => {
   const entry = readFileSync(join(loader, '../dist/index.js'), 'utf8')
-  expect(entry.match(/^(import|export) .*from ["']\..*|await import\(["'].*/gm)).toBeNull()
+  expect(entry.match(/^(import|export) .*from ["']\..*|await import\(["'].*/gm)).toEqual([
+    'import native from "../binding.mjs";',
+  ])
 })
 
 test('the entry is ASCII, so that its text takes one byte of memory for each character', () => {

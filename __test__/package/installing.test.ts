@@ -125,13 +125,6 @@ test('the packed file has the licence notices of the libraries in it', () => {
   expect(readFileSync(notices, 'utf8')).toContain('zstd-sys')
 })
 
-test('a journal needs its client, which is not installed with the package', async () => {
-  const load = (entry: string) =>
-    run(packed, process.execPath, '-e', `require('tetralog/${entry}')`)
-  await expect(load('postgres')).rejects.toThrow("Cannot find package 'pg'")
-  await expect(load('nats')).rejects.toThrow("Cannot find package '@nats-io/")
-})
-
 test('the journals load with import and require, and have types without those of their clients', async () => {
   const folder = project()
   const modules = join(folder, 'node_modules')

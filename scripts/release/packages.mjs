@@ -58,14 +58,13 @@ function mainFiles() {
   const packed = Object.values(JSON.parse(output))
   return packed
     .flatMap(({ files }) => files.map(({ path }) => path))
-    .filter((path) => !/\.node$|(^|\/)node_modules\//.test(path))
+    .filter((path) => !path.endsWith('.node'))
 }
 
 /** @param {string} gitHead */
 export function stagePackages(gitHead) {
   rmSync(staged, { recursive: true, force: true })
-  // Dependencies are bundled only in the package file, which must install without a registry.
-  const { scripts, devDependencies, bundleDependencies, files, napi, ...manifest } = manifestIn('.')
+  const { scripts, devDependencies, files, napi, ...manifest } = manifestIn('.')
   manifest.gitHead = gitHead
   // npm requires each package to name the repository of the workflow that publishes it.
   const { GITHUB_SERVER_URL: server, GITHUB_REPOSITORY: repository } = process.env

@@ -94,7 +94,9 @@ export const LEFT_OUT = [
     reason: 'They run scripts for a POSIX shell.',
   },
   {
-    files: ['__test__/package/installing.test.ts', '__test__/package/runtimes.test.ts'],
+    files: ['contents', 'installing', 'peers', 'runtimes', 'yarn'].map(
+      (name) => `__test__/package/${name}.test.ts`,
+    ),
     tests: ['no link on a page of the package leads out of it'],
     systems: WINDOWS,
     reason: 'They start npm without a shell, and on Windows it is a batch file.',

@@ -27,7 +27,6 @@ type JournalValues = OptionValues<typeof JOURNAL>
 const KINDS = [
   {
     schemes: /^postgres(?:ql)?:\/\//,
-    packages: ['pg'],
     async make(connectionString: string, name: string): Promise<Journal> {
       const { postgresJournal } = await import('../journals/postgres.js')
       return postgresJournal({ connectionString, name })
@@ -35,7 +34,6 @@ const KINDS = [
   },
   {
     schemes: /^(?:nats|tls):\/\//,
-    packages: ['@nats-io/transport-node', '@nats-io/jetstream'],
     async make(servers: string, name: string): Promise<Journal> {
       const { natsJournal } = await import('../journals/nats.js')
       return natsJournal({ servers, name })
@@ -76,11 +74,6 @@ export async function journalOf(values: JournalValues): Promise<Journal | undefi
     )
   }
   return kind.make(address, name).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ERR_MODULE_NOT_FOUND') {
-      throw new Error(
-        `the client of this journal is not installed: run 'npm install ${kind.packages.join(' ')}' where tetralog is installed, with --global if it is installed globally`,
-      )
-    }
     if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
     throw new UsageError(
       error.message

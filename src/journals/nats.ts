@@ -1,13 +1,10 @@
 // A journal in a NATS JetStream stream. The number of an entry is its sequence number in the stream.
 import { createConnection, type Socket } from 'node:net'
-import { type JetStreamManager, jetstreamManager, type StreamInfo } from '@nats-io/jetstream'
-import {
-  type ConnectionOptions,
-  connect,
-  type NatsConnection,
-  type TlsOptions,
-} from '@nats-io/transport-node'
+import type { JetStreamManager, StreamInfo } from '@nats-io/jetstream'
+import type { ConnectionOptions, NatsConnection, TlsOptions } from '@nats-io/transport-node'
+import loadNats from '#peers/nats'
 import { invalidArgument } from '../base/errors.js'
+import { loadPeers } from '../base/peers.js'
 import { pause, stringifyJson } from '../base/platform.js'
 import { refuseExtraArguments } from '../base/validate/arity.js'
 import { readFields } from '../base/validate/options.js'
@@ -23,6 +20,12 @@ import {
   READ_MAX_BYTES,
   reasonOf,
 } from './journal.js'
+
+const [{ connect }, { jetstreamManager }] = loadPeers(
+  'A journal in NATS',
+  { '@nats-io/transport-node': '3.4.0', '@nats-io/jetstream': '3.4.0' },
+  loadNats,
+)
 
 /** The settings of {@link natsJournal}. */
 export interface NatsJournalSettings {

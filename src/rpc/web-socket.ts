@@ -11,9 +11,10 @@ export const SUBPROTOCOL = 'tetralog.1'
  */
 export const FRAME_BYTES = 2 << 20
 
-/** Loads `ws` on demand from where it is installed. It is CommonJS, which does not work in every bundle. */
+/** Loads `ws` on demand from the installed package, where it is a bundle of its own. */
 export function loadWebSocket(): typeof WebSocket {
-  return requireInstalled('connect()', "needs the package 'ws', which is not in a bundle")('ws')
+  const require = requireInstalled('connect()', 'needs a library that is not in a bundle')
+  return require('./dist/chunks/ws.cjs')
 }
 
 export function overWebSocket(socket: WebSocket, raw: Socket): Transport {

@@ -71,10 +71,6 @@ beforeAll(async () => {
   await expect(release()).rejects.toThrow('Nothing was published: run "npm run build:all"')
   await markAsBuilt(clone)
   await release()
-  for (const name of ['aws4', 'jose', 're2js', 'ws']) {
-    const publish = ['npm', 'publish', '--ignore-scripts', `${root}node_modules/${name}`]
-    await run(clone, 'env', ...variables, ...publish)
-  }
 }, 600_000)
 afterAll(() => {
   server.kill()

@@ -1,4 +1,6 @@
 // The credentials that sign requests to S3. Only `auth=aws` loads AWS's provider, which may contact a metadata service.
+import { requireInstalled } from '../../base/installed.js'
+import { loadPeers } from '../../base/peers.js'
 import type { BucketCredentials } from '../../types/index.js'
 import type { S3Location } from '../location.js'
 import { Refusal } from './retries.js'
@@ -6,17 +8,26 @@ import { Refusal } from './retries.js'
 /** Returns credentials. With `forceRefresh`, it looks them up again even if they have not expired. */
 export type CredentialSource = (options: { forceRefresh: boolean }) => Promise<BucketCredentials>
 
+const PROVIDER = '@aws-sdk/credential-provider-node'
+
+function checkProvider(): void {
+  try {
+    loadPeers('auth=aws', { [PROVIDER]: '3.972.97' }, () =>
+      requireInstalled('auth=aws', 'needs a package that is not in a bundle').resolve(PROVIDER),
+    )
+  } catch (error) {
+    throw new Refusal((error as Error).message)
+  }
+}
+
 export async function credentialSourceOf({
   credentials,
   region,
 }: S3Location): Promise<CredentialSource> {
   if (credentials !== 'aws') return async () => credentials
-  const { defaultProvider } = await import('@aws-sdk/credential-provider-node').catch(() => {
-    const command = 'npm install @aws-sdk/credential-provider-node'
-    throw new Refusal(
-      `auth=aws needs another package: run '${command}' where tetralog is installed`,
-    )
-  })
+  checkProvider()
+  // Tools that trace a deployment's files need the name as a literal.
+  const { defaultProvider } = await import('@aws-sdk/credential-provider-node')
   // The provider caches credentials until shortly before they expire. `ignoreCache` only makes it reread their files.
   const provider = defaultProvider({ ignoreCache: true, parentClientConfig: { region } })
   return (options) =>
