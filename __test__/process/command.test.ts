@@ -145,6 +145,7 @@ describe('an import with --create that fails before the first event', () => {
 
 test.each([
   [['-5'], -5],
+  [['-1E5', '--tag', 'x'], -100_000],
   [['-2.5e3', '--tag', 'x'], -2500],
   [['--tag', 'x', '-0.5'], -0.5],
   [['--text', '--', '--5 degrees'], '--5 degrees'],
@@ -525,6 +526,6 @@ test('the help has every command, with its options and examples', async () => {
   expect(commands).toContain('import')
   for (const command of commands) {
     const help = (await tetralog([command, '--help'])).stdout
-    expect(help).toMatch(new RegExp(`^tetralog ${command} .*\\n[^]*Examples:\\n  `))
+    expect(help).toMatch(new RegExp(`^Usage: tetralog ${command} .*\\n[^]*Examples:\\n  `))
   }
 })

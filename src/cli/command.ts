@@ -1,8 +1,6 @@
-// The types with which commands are declared, and the parser that checks a command line against a declaration.
+// The types with which commands are declared, and the readers of values that several commands take.
 import { env } from 'node:process'
-import { parseArgs } from 'node:util'
 import { plainLine } from '../base/plain-text.js'
-import { suggest } from '../base/validate/suggestion.js'
 import type { Terminal } from './terminal.js'
 
 export interface Option {
@@ -105,94 +103,3 @@ export function byteCount(text: string | undefined, source: string): number | un
 /** Reads an environment variable without the line break that it may have from a file. An empty variable counts as unset. */
 export const variable = (name: string): string | undefined =>
   plainLine(env[name] ?? '') || undefined
-
-const NUMBER = /^-(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i
-
-/** Parses what follows a command's name, or throws a `UsageError`. */
-export function parseCommandLine(
-  { options, usage }: CliCommand,
-  argv: readonly string[],
-): { args: string[]; values: OptionValues<Options> } {
-  const config = Object.entries(options).map(([name, { type, multiple = false, short }]) => [
-    name,
-    { type, multiple, ...(short && { short }) },
-  ])
-  const { tokens } = parseArgs({
-    args: [...argv],
-    // The loop below does the validation, because it has better messages and accepts negative numbers.
-    strict: false,
-    tokens: true,
-    options: Object.fromEntries(config) as Record<string, { type: 'string' }>,
-  })
-  const args: string[] = []
-  const values: Record<string, string | boolean | string[]> = {}
-  let numberAt = -1
-  for (const token of tokens) {
-    const word = argv[token.index] as string
-    if (token.kind === 'positional') args.push(token.value)
-    else if (token.kind === 'option' && NUMBER.test(word)) {
-      // parseArgs() splits a negative number such as -12 into the options -1 and -2. Add it only once.
-      if (token.index !== numberAt) args.push(word)
-      numberAt = token.index
-    } else if (token.kind === 'option') {
-      const option = Object.hasOwn(options, token.name) ? options[token.name] : undefined
-      if (option === undefined) throw unknownOption(word, token.name, options)
-      const value = optionValue(option, token, options)
-      if (option.once && (values[token.name] ?? value) !== value)
-        throw new UsageError(`--${token.name} is given twice, but takes only one value: remove one`)
-      if (!option.multiple) values[token.name] = value
-      else values[token.name] = [...((values[token.name] as string[]) ?? []), value as string]
-    }
-  }
-  checkArgumentCount(args, usage)
-  return { args, values: values as OptionValues<Options> }
-}
-
-interface OptionToken {
-  readonly name: string
-  readonly value: string | undefined
-  readonly inlineValue: boolean | undefined
-}
-
-/** Returns the value of an option. It may begin with a dash, unless it is itself one of the command's options. */
-function optionValue(
-  { type }: Option,
-  { name, value, inlineValue }: OptionToken,
-  options: Options,
-): string | true {
-  if (type === 'boolean') {
-    if (value === undefined) return true
-    throw new UsageError(`--${name} takes no value: remove '${value}'`)
-  }
-  // If `--token=SECRET` became the value of another option, an error message about that value would reveal it.
-  if (value === undefined || (!inlineValue && /^--(?:token|node-token|journal)=/.test(value))) {
-    throw new UsageError(`the value of --${name} is missing`)
-  }
-  const isOption = Object.entries(options).some(([other, { short }]) =>
-    [`--${other}`, `-${short}`].includes(value),
-  )
-  if (inlineValue || !isOption) return value
-  throw new UsageError(
-    `the value of --${name} is missing, or write '--${name}=${value}' if it is '${value}'`,
-  )
-}
-
-function unknownOption(word: string, name: string, options: Options): UsageError {
-  const suggestion = suggest(name, Object.keys(options))
-  const hint = suggestion === undefined ? '' : `; did you mean '--${suggestion}'?`
-  // What follows '=' may be a token.
-  const shown = word.startsWith('--') ? `--${name}` : word.split('=')[0]
-  return new UsageError(
-    `there is no option '${shown}'${hint || "; an argument that begins with '-' must come after '--'"}`,
-  )
-}
-
-function checkArgumentCount(args: readonly string[], usage: string): void {
-  const names = usage.split(' ').filter((name) => name !== '')
-  const required = names.filter((name) => !name.startsWith('['))
-  const missing = required[args.length]
-  if (missing !== undefined) throw new UsageError(`${missing} is missing`)
-  if (args.length > names.length && !usage.includes('...')) {
-    throw new UsageError(`'${args[names.length]}' is one argument too many`)
-  }
-}

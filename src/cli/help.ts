@@ -1,14 +1,23 @@
-// The help texts, generated from the commands.
-import type { CliCommand, Option } from './command.js'
+// The help texts, which commander lays out from the declarations of the commands.
+import { Command } from 'commander'
+import { commanderOption } from './arguments.js'
+import type { CliCommand } from './command.js'
+
+/** The notes of the commands are wrapped at the same width. */
+const COLUMNS = 100
+
+const described = (name: string, usage: string, description: string): Command =>
+  new Command(name)
+    .usage(usage)
+    .description(description)
+    .helpOption(false)
+    .helpCommand(false)
+    .configureHelp({ helpWidth: COLUMNS })
 
 export function overview(commands: Readonly<Record<string, CliCommand>>): string {
-  const lines = Object.entries(commands).map(
-    ([name, { summary }]) => `  ${name.padEnd(13)}${summary}`,
-  )
-  return `tetralog inspects, copies and serves event stores
-
-${lines.join('\n')}
-
+  const program = described('tetralog', 'COMMAND', 'inspect, copy and serve event stores')
+  for (const [name, { summary }] of Object.entries(commands)) program.command(name).summary(summary)
+  return `${program.helpInformation()}
 'tetralog help COMMAND' shows a command's options and examples. 'tetralog --version' shows the version.
 DIR is the directory of a store, which a service may have open, or the URL of a server.
 Output is a table on a terminal. In a pipe it is JSON, with one object per line.`
@@ -19,19 +28,13 @@ export function helpOf(
   { summary, usage, options, examples, notes, manual }: CliCommand,
 ): string {
   const all = Object.entries(options)
-  const labels = all.map(labelOf)
-  const width = Math.max(...labels.map((label) => label.length), 0) + 2
-  const lines = all.map(([, { help }], nth) => `  ${(labels[nth] as string).padEnd(width)}${help}`)
+  const synopsis = all.length > 0 ? `${usage} [options]`.trim() : usage
+  const command = described(`tetralog ${name}`, synopsis, summary)
+  for (const [flag, option] of all) command.addOption(commanderOption(flag, option))
   return [
-    `tetralog ${name} ${usage}${all.length > 0 ? ' [options]' : ''}: ${summary}`,
-    ...(lines.length > 0 ? [lines.join('\n')] : []),
+    command.helpInformation().trimEnd(),
     ...(notes === undefined ? [] : [notes]),
     `Examples:\n${examples.map((example) => `  ${example}`).join('\n')}`,
     ...(manual === undefined ? [] : [`See also, in the package: ${manual.join(', ')}`]),
   ].join('\n\n')
-}
-
-function labelOf([name, { short, value }]: [string, Option]): string {
-  const long = value === undefined ? `--${name}` : `--${name} ${value}`
-  return short === undefined ? `    ${long}` : `-${short}, ${long}`
 }

@@ -1,8 +1,6 @@
 // Fits text to the width of a terminal, and prepares words for messages.
+import { eastAsianWidth } from 'get-east-asian-width'
 
-/** Characters that take two columns. */
-const WIDE =
-  /\p{Emoji_Presentation}|[\u1100-\u115f\u2e80-\u303e\u3041-\ua4cf\ua960-\ua97f\uac00-\ud7a3\uf900-\ufaff\ufe10-\ufe19\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{16fe0}-\u{18dff}\u{1aff0}-\u{1b2ff}\u{20000}-\u{3fffd}]/u
 /** Characters that take no column, because they combine with the previous one. */
 const COMBINING = /[\p{Mn}\p{Me}\u1160-\u11ff\ud7b0-\ud7ff]/u
 const PLAIN = /^[ -~]*$/
@@ -17,7 +15,7 @@ export function widthOf(text: string): number {
 
 function widthOfCharacter(character: string): number {
   if (COMBINING.test(character)) return 0
-  return WIDE.test(character) ? 2 : 1
+  return eastAsianWidth(character.codePointAt(0) as number)
 }
 
 /** Splits text into lines of at most `width` columns. */

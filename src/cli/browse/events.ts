@@ -1,7 +1,8 @@
 // The list view of events that match a filter, including new ones.
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
-import { command, parseCommandLine } from '../command.js'
+import { parseCommandLine } from '../arguments.js'
+import { command } from '../command.js'
 import { EVENT_HEADINGS, rowOf } from '../events.js'
 import { FILTERS, filterOf } from '../filters.js'
 import { Detail } from './detail.js'
