@@ -1,7 +1,7 @@
 // Everything that could happen later is a step, with a virtual time and an owning process. Steps run one at a time,
 // each in its own turn of the real event loop, so all promises that a step settles run before the next one.
 import { crc32 } from 'node:zlib'
-import { Heap } from '../../src/base/heap.js'
+import TinyQueue from 'tinyqueue'
 import { chance, pick, random, seedRandom, spread } from './random.js'
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1)
@@ -106,7 +106,7 @@ export const hooks = {
   afterStep: [] as (() => void)[],
 }
 
-let queue: Heap<Step>
+let queue: TinyQueue<Step>
 let pace: Pace
 let [serial, steps, hash] = [0, 0, 0]
 /** Undefined unless a run is in progress. */
@@ -183,7 +183,7 @@ export function inside<T>(process: Process, work: () => Promise<T>): Promise<T> 
 }
 
 function nextStep(): Step | undefined {
-  for (let step = queue.shift(); step !== undefined; step = queue.shift()) {
+  for (let step = queue.pop(); step !== undefined; step = queue.pop()) {
     if (step.run === undefined || !step.process.isAlive) continue
     if (step.at >= step.process.frozenUntil) return step
     // If the freeze was extended, the step must stay ahead of those that were postponed after it.
@@ -237,7 +237,7 @@ for (const event of ['unhandledRejection', 'uncaughtException']) {
 /** Runs `main` in the process 'world', until it ends or something fails. */
 export function simulate(seed: number, main: () => Promise<void>): Promise<Result> {
   seedRandom(seed)
-  queue = new Heap<Step>((one, other) => one.at - other.at || one.serial - other.serial)
+  queue = new TinyQueue<Step>([], (one, other) => one.at - other.at || one.serial - other.serial)
   ;[serial, steps, hash] = [0, 0, 0]
   pace = {
     usualMs: pick([0.2, 3, 10]),

@@ -6,7 +6,7 @@
 //
 // The queue writes nothing itself. Its owner stores `unsavedPages` and `snapshot()`, together with whatever must be
 // atomic with them. Calls of the async methods must not overlap.
-import { Heap } from '../../base/heap.js'
+import TinyQueue from 'tinyqueue'
 import { randomUUID } from '../../base/platform.js'
 import { SIZES } from '../../base/sizes.js'
 
@@ -54,7 +54,7 @@ export class DueQueue {
   readonly unsavedPages = new Map<string, Uint8Array | undefined>()
   readonly #prefix: string
   readonly #readPage: (name: string) => Promise<Uint8Array>
-  readonly #heap = new Heap(compare)
+  #heap = new TinyQueue([], compare)
   #runs: Run[]
   #minPosition: number | undefined
 
@@ -71,19 +71,19 @@ export class DueQueue {
   }
 
   get size(): number {
-    return this.#runs.reduce((sum, run) => sum + remaining(run), this.#heap.items.length)
+    return this.#runs.reduce((sum, run) => sum + remaining(run), this.#heap.length)
   }
 
   /** Infinity if the queue is empty. */
   get nextDueAt(): number {
-    let dueAt = this.#heap.first?.[0] ?? Infinity
+    let dueAt = this.#heap.peek()?.[0] ?? Infinity
     for (const run of this.#runs) dueAt = Math.min(dueAt, run.dueAt)
     return dueAt
   }
 
   /** The lowest position in the queue, or Infinity. */
   get minPosition(): number {
-    this.#minPosition ??= this.#heap.items.reduce(
+    this.#minPosition ??= this.#heap.data.reduce(
       (min, [, position]) => Math.min(min, position),
       Math.min(...this.#runs.map(minPositionOf)),
     )
@@ -102,7 +102,7 @@ export class DueQueue {
   push(entry: DueEntry): void {
     this.#heap.push(entry)
     this.#minPosition = undefined
-    if (this.#heap.items.length === MAX_HEAP_ENTRIES) this.#addRun(this.#drainHeap())
+    if (this.#heap.length === MAX_HEAP_ENTRIES) this.#addRun(this.#drainHeap())
   }
 
   /**
@@ -110,7 +110,7 @@ export class DueQueue {
    */
   async takeDue(now: number, taken: DueEntry[], limit: number): Promise<void> {
     while (taken.length < limit) {
-      let [entry, from]: [DueEntry | undefined, Run | undefined] = [this.#heap.first, undefined]
+      let [entry, from]: [DueEntry | undefined, Run | undefined] = [this.#heap.peek(), undefined]
       const unread = this.#runs.find((run) => run.page === undefined && run.dueAt <= now)
       if (unread !== undefined) {
         unread.page = await this.#pageOf(unread, unread.next)
@@ -124,7 +124,7 @@ export class DueQueue {
       if (entry === undefined || entry[0] > now) return
       taken.push(entry)
       this.#minPosition = undefined
-      if (from === undefined) this.#heap.shift()
+      if (from === undefined) this.#heap.pop()
       else this.#advance(from)
     }
   }
@@ -144,7 +144,7 @@ export class DueQueue {
 
   /** Counts the entries that are due, with a binary search in each run. */
   async countDue(now: number): Promise<number> {
-    let count = this.#heap.items.filter(([dueAt]) => dueAt <= now).length
+    let count = this.#heap.data.filter(([dueAt]) => dueAt <= now).length
     for (const run of this.#runs.filter(({ dueAt }) => dueAt <= now)) {
       let [low, high] = [run.next + 1, run.length]
       while (low < high) {
@@ -160,7 +160,7 @@ export class DueQueue {
 
   clear(): void {
     for (const run of [...this.#runs]) this.#removeRun(run)
-    this.#heap.items.length = 0
+    this.#heap = new TinyQueue([], compare)
     this.#minPosition = undefined
   }
 
@@ -186,7 +186,7 @@ export class DueQueue {
 
   /** Turns the new entries into a run. Call it before `snapshot()`. */
   async flush(): Promise<void> {
-    let size = this.#heap.items.length
+    let size = this.#heap.length
     if (size <= SIZES.inlineEntries) return
     const merged = new Map<Run, Float64Array>()
     for (const run of this.#runs.toSorted((one, other) => remaining(one) - remaining(other))) {
@@ -204,7 +204,7 @@ export class DueQueue {
         const { id, length, next, dueAt } = run
         return { id, length, next, dueAt, minPosition: minPositionOf(run) }
       }),
-      entries: [...this.#heap.items],
+      entries: [...this.#heap.data],
     }
   }
 
@@ -215,7 +215,8 @@ export class DueQueue {
   }
 
   #drainHeap(): Float64Array {
-    const entries = this.#heap.items.splice(0).sort(compare)
+    const entries = this.#heap.data.sort(compare)
+    this.#heap = new TinyQueue([], compare)
     const pairs = new Float64Array(2 * entries.length)
     let at = 0
     for (const entry of entries) {

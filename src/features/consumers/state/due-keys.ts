@@ -1,5 +1,5 @@
 // A priority queue of the waiting keys that are in memory, ordered by due time.
-import { Heap } from '../../../base/heap.js'
+import TinyQueue from 'tinyqueue'
 import type { Key, KeyRecord } from './key.js'
 
 /**
@@ -16,7 +16,7 @@ const byDueTime = ({ record: one }: Entry, { record: other }: Entry): number =>
   one.dueAt - other.dueAt || one.position - other.position
 
 export class DueKeys {
-  readonly #heap = new Heap(byDueTime)
+  #heap = new TinyQueue([], byDueTime)
 
   add(key: Key): void {
     this.#heap.push({ key, record: key.record as KeyRecord })
@@ -24,23 +24,21 @@ export class DueKeys {
 
   /** The earliest due time, or Infinity if the queue is empty. */
   get nextDueAt(): number {
-    while (this.#heap.first !== undefined && !isCurrent(this.#heap.first)) this.#heap.shift()
-    return this.#heap.first?.record.dueAt ?? Infinity
+    while (this.#heap.length > 0 && !isCurrent(this.#heap.peek() as Entry)) this.#heap.pop()
+    return this.#heap.peek()?.record.dueAt ?? Infinity
   }
 
   take(): Key | undefined {
-    return this.nextDueAt < Infinity ? this.#heap.shift()?.key : undefined
+    return this.nextDueAt < Infinity ? this.#heap.pop()?.key : undefined
   }
 
   /** Removes and returns the keys that come after the first `kept`, except those that `mayRemove` rejects. */
   removeAfter(kept: number, mayRemove: (key: Key) => boolean): Key[] {
-    if (this.#heap.items.length <= kept) return []
+    if (this.#heap.length <= kept) return []
     const removed = new Set<Key>()
-    for (const [index, entry] of this.#heap.items
-      .splice(0)
-      .filter(isCurrent)
-      .sort(byDueTime)
-      .entries()) {
+    const entries = this.#heap.data.filter(isCurrent).sort(byDueTime)
+    this.#heap = new TinyQueue([], byDueTime)
+    for (const [index, entry] of entries.entries()) {
       if (index >= kept && mayRemove(entry.key)) removed.add(entry.key)
       else this.#heap.push(entry)
     }

@@ -21,7 +21,7 @@
 // 4. Report a success with `done()`, or a failure with `postpone()`. `release()` puts the key back without a result.
 //
 // `run/retries.ts` wraps steps 2 and 4, and supplies the times. docs/internals/consumers.md follows one retry.
-import { Heap } from '../../../base/heap.js'
+import TinyQueue from 'tinyqueue'
 import { invariant } from '../../../base/invariant.js'
 import { Queue } from '../../../base/queue.js'
 import type { DueEntry } from '../../../log/state/due-queue.js'
@@ -58,7 +58,8 @@ export class Schedule {
   // timers. An entry is not removed when its key changes, so the code that takes one checks the key's state.
   readonly #released = new Queue<Key>()
   readonly #ready = new Queue<Key>()
-  readonly #timers = new Heap<Key>(
+  readonly #timers = new TinyQueue<Key>(
+    [],
     (one, other) => (one.timerDueAt ?? 0) - (other.timerDueAt ?? 0) || +one.name - +other.name,
   )
   /** The positions of finished events that the checkpoint has not passed, because an earlier event is still open. */
@@ -207,7 +208,7 @@ export class Schedule {
    */
   #takeNew(): Key | undefined {
     for (;;) {
-      const key = this.#ready.shift() ?? this.#timers.shift()
+      const key = this.#ready.shift() ?? this.#timers.pop()
       if (key === undefined || (key.state === 'idle' && key.record === undefined)) return key
     }
   }
