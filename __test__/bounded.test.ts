@@ -6,7 +6,7 @@ const read = (path: string): string => readFileSync(new URL(`../${path}`, import
 const codeOf = (file: string): string => read(`src/${file}`).replace(/^\s*(?:\/\/|\/?\*).*$/gm, '')
 
 const READS =
-  /\b(?:readFile|readFileSync|readFileAtMost|readAtMost|readSync|readLines|createReadStream|createInterface|getReader|arrayBuffer|(?:create)?(?:[gG]unzip|[uU]nzip|[iI]nflate|[bB]rotliDecompress)(?:Raw)?(?:Sync)?|bucket\.get|(?:file|handle)\.read|response\.(?:json|text|bytes)|await fetch)\(|\.on(?:ce)?\('(?:data|readable)'|[sS]ocket\.on\('message'|stream\/consumers|for await \(const (?:chunk\b|\w+ of (?:response|request|socket|body)\b)/g
+  /\b(?:readFile|readFileSync|readFileAtMost|readTextFile|readAtMost|readSync|readLines|createReadStream|createInterface|getReader|arrayBuffer|(?:create)?(?:[gG]unzip|[uU]nzip|[iI]nflate|[bB]rotliDecompress)(?:Raw)?(?:Sync)?|bucket\.get|(?:file|handle)\.read|response\.(?:json|text|bytes)|await fetch)\(|\.on(?:ce)?\('(?:data|readable)'|[sS]ocket\.on\('message'|stream\/consumers|for await \(const (?:chunk\b|\w+ of (?:response|request|socket|body)\b)/g
 const TURNS = /\.nextTurn\(/g
 /** Reads find their token by their signal, so a new signal loses it. */
 const SIGNALS = /new AbortController|AbortSignal\.any/g

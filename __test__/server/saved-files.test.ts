@@ -1,4 +1,4 @@
-// Keys, heads, proofs, tokens and certificates, as Windows and editors save them.
+// Keys, heads, proofs, tokens, certificates and request bodies, as Windows and editors save them.
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,7 +22,7 @@ const WAYS: Record<string, (text: string) => string | Buffer> = {
   'old Mac line ends': (text) => text.replaceAll('\n', '\r'),
   'a byte-order mark': (text) => `\ufeff${text}`,
   'UTF-16': (text) => Buffer.from(`\ufeff${crlf(text)}`, 'utf16le'),
-  'big-endian UTF-16 without a mark': (text) => Buffer.from(text, 'utf16le').swap16(),
+  'big-endian UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
   'trailing spaces': (text) => text.replaceAll('\n', ' \t\n'),
   'blank last lines': (text) => `${text}\n \n`,
   'no last line break': (text) => text.trimEnd(),
@@ -32,7 +32,11 @@ const { signer, verifier } = generateSigner('example.com/ledger')
 const keys = `${generateKey()}\n${generateKey()}\n`
 
 describe.each(Object.entries(WAYS))('with %s', (_, save) => {
-  const asText = (text: string): string => save(text).toString()
+  // A program decodes a file in UTF-16 itself.
+  const asText = (text: string): string => {
+    const saved = save(text)
+    return typeof saved === 'string' ? saved : text
+  }
   const asFile = (text: string): string => {
     const path = join(temporaryFolder(), 'file')
     writeFileSync(path, save(text), { mode: 0o600 })
@@ -116,10 +120,97 @@ test('an issuer may count the trailing spaces of a secret', async () => {
   expect((await call('/events', { headers: bearer(signed({}, `${SECRET} `)) })).status).toBe(200)
 })
 
-test('a head is verified after a code page of Windows has garbled its dash', async () => {
-  const head = await (
-    await openStore(temporaryFolder(), { integrity: { keys, signer } })
-  ).signHead()
-  for (const dash of ['ΓÇö', 'â€”'])
-    expect(verifyHead(head.replace('—', dash), verifier).size).toBe(0)
+test('a head or a key that was decoded in the wrong encoding is refused with that cause', async () => {
+  const store = await openStore(temporaryFolder(), { integrity: { keys, signer } })
+  await store.append(PLACED)
+  const [head, proof] = [await store.signHead(), await store.proveEvent(0)]
+  for (const dash of ['ΓÇö', 'â€”', '?'])
+    expect(() => verifyHead(head.replace('—', dash), verifier)).toThrow('A change of encoding')
+  const misread = (text: string): string => Buffer.from(`\ufeff${text}`, 'utf16le').toString()
+  const opened = (integrity: object) =>
+    openStore(temporaryFolder(), { integrity: { keys, ...integrity } })
+  for (const use of [
+    async () => verifyHead(misread(head), verifier),
+    async () => verifyHead(head, misread(verifier)),
+    async () => verifyEvent(misread(proof), verifier),
+    () => store.verify({ since: misread(head) }),
+    () => opened({ keys: misread(keys) }),
+    () => opened({ signer: misread(signer) }),
+  ])
+    await expect(use()).rejects.toThrow('was read in the wrong encoding')
+})
+
+test.each([
+  ['UTF-16 without a mark', (text: string) => Buffer.from(text, 'utf16le')],
+  ['Latin-1', (text: string) => Buffer.from(`# Müller\n${text}`, 'latin1')],
+])('a file in %s is refused with that cause', async (_, save) => {
+  const cause = 'is not text in UTF-8, or in UTF-16 with a byte-order mark'
+  const file = join(temporaryFolder(), 'file')
+  writeFileSync(file, save(keys), { mode: 0o600 })
+  const refusal = { code: 'ERR_INVALID_ARGUMENT', message: expect.stringContaining(cause) }
+  for (const use of [
+    () => openStore(temporaryFolder(), { integrity: { keys: { file } } }),
+    () => served({ tokens: file }),
+    () => served({ jwt: { secret: file } }),
+    () => connected('https://127.0.0.1:1', { ca: save('-----BEGIN CERTIFICATE-----') }),
+  ])
+    await expect(use()).rejects.toMatchObject(refusal)
+  for (const source of [file, '-'])
+    expect((await tetralog(['check-proof', source, verifier], save(keys))).stderr).toContain(cause)
+})
+
+describe('an HTTP body', () => {
+  const event = JSON.stringify({ entity: 'é€', fact: 'f' })
+  const filter = JSON.stringify({ match: { entity: 'é€' } })
+  const western = (text: string): Buffer => Buffer.from(text.replace('€', '\x80'), 'latin1')
+  const poster = async () => {
+    const { call, store } = await served()
+    const post = (path: string, body: Buffer, type: string) =>
+      call(path, { method: 'POST', body, headers: { 'content-type': type } })
+    return { post, store }
+  }
+
+  test.each([
+    ['a mark of UTF-8', '', (text: string) => Buffer.from(`\ufeff${text}`)],
+    [
+      'a mark of UTF-16',
+      '; charset=utf-8',
+      (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le'),
+    ],
+    [
+      'the charset UTF-16BE',
+      ';charset=UTF-16BE',
+      (text: string) => Buffer.from(text, 'utf16le').swap16(),
+    ],
+    ['the charset Windows-1252', '; charset="windows-1252"', western],
+  ])('with %s is read', async (_, charset, save) => {
+    const { post, store } = await poster()
+    const cloudEvent = '{"specversion":"1.0","id":"1","source":"s","type":"f","subject":"é€"}'
+    await post('/events', save(event), `application/json${charset}`)
+    await post('/events', save(cloudEvent), `application/cloudevents+json${charset}`)
+    expect(await store.stream('é€').count()).toBe(2)
+    const found = await post('/queries', save(filter), `application/json${charset}`)
+    expect(found.text.match(/"entity":"é€"/g)).toHaveLength(2)
+  })
+
+  test.each([
+    ['', 400, 'must be text in UTF-8, unless Content-Type states its charset'],
+    ['; charset=utf8', 400, 'is marked as UTF-8, but has bytes of another encoding'],
+    ['; charset=ebcdic', 415, 'is not known: send the body in UTF-8'],
+  ])('in Windows-1252 with the parameter %j is refused', async (charset, status, cause) => {
+    const { post } = await poster()
+    for (const [path, text] of [
+      ['/events', event],
+      ['/queries', filter],
+    ] as const) {
+      const response = await post(path, western(text), `application/json${charset}`)
+      expect([response.status, response.text]).toEqual([status, expect.stringContaining(cause)])
+    }
+  })
+
+  test('must be within its limit in UTF-8 too', async () => {
+    const { post } = await poster()
+    const body = western(JSON.stringify({ match: { entity: 'é'.repeat(200_000) } }))
+    expect((await post('/queries', body, 'application/json; charset=latin1')).status).toBe(413)
+  })
 })

@@ -132,7 +132,7 @@ test.each([
   [{ ...EVENT, data: {}, datacontenttype: 'text/plain' }, /data must be a string/],
   [{ entity: 'a', fact: 'f' }, /format 'ndjson'/],
   [{ name: 'placed' }, /not a CloudEvent, which has a specversion/],
-  [{ value: [EVENT] }, /jq '\.value'/],
+  [{ value: [EVENT] }, /not a CloudEvent, which has a specversion, an id, a source and a type\./],
 ])('%j is refused by the names that it has', async (event, message) => {
   await expect(imported(event)).rejects.toMatchObject({
     code: 'ERR_IMPORT',

@@ -1,10 +1,10 @@
 // Compressed exports and imports.
 import { randomBytes } from 'node:crypto'
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { gunzipSync, gzipSync } from 'node:zlib'
+import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { writeTo } from '../../src/features/transfer/target.js'
 import { zstdCompressed, zstdDecompressed } from '../../src/features/transfer/zstd.js'
@@ -48,18 +48,6 @@ test.each(['a.gz', 'a.zst'])('an export to %s that fails midway leaves no file',
   const place = { argument: 'target', isPrivate: false }
   await expect(writeTo(join(folder, name), chunks(), signal, place)).rejects.toThrow('unreadable')
   expect(readdirSync(folder)).toEqual([])
-})
-
-test('an import unpacks four layers of gzip, and no more', async () => {
-  const [store, file] = [await memoryStore(), join(temporaryFolder(), 'events')]
-  const packed = (times: number): Buffer =>
-    times === 0 ? Buffer.from('{"entity":"e","fact":"f"}') : gzipSync(packed(times - 1))
-  writeFileSync(file, packed(4))
-  expect((await store.import(file)).events).toBe(1)
-  writeFileSync(file, packed(5))
-  expect((await rejected(() => store.import(file), 'ERR_IMPORT')).message).toContain(
-    'more than 4 times',
-  )
 })
 
 test.each([
@@ -112,11 +100,10 @@ test.runIf(hasZstd).each([['-1'], ['-12'], ['--long=31'], ['--no-check', '--fast
   },
 )
 
-test('zstd is recognised in a stream of single bytes, below gzip, and on the standard input', async () => {
+test('zstd is recognised in a stream of single bytes, and on the standard input', async () => {
   const packed = await toZstd(linesOf(3))
   const bytes = Readable.from([...packed].map((byte) => Buffer.of(byte)))
   expect((await (await memoryStore()).import(bytes)).events).toBe(3)
-  expect((await (await memoryStore()).import([gzipSync(packed)])).events).toBe(3)
   const [data, file] = [join(temporaryFolder(), 'data'), join(temporaryFolder(), 'all.zst')]
   expect((await tetralog(['import', data, '--create'], packed)).code).toBe(0)
   expect((await tetralog(['export', data, file])).code).toBe(0)

@@ -33,7 +33,6 @@ test.each(['ndjson', 'cloudevents'] as const)(
       plain,
       gzip,
       zstd,
-      twice: gzipSync(gzip),
       utf16: Buffer.from(`\ufeff${plain}`, 'utf16le'),
     })
     for (const [firstName, first] of forms) {
@@ -46,7 +45,7 @@ test.each(['ndjson', 'cloudevents'] as const)(
                 ({ code }) => code,
               )
             const name = `${firstName}, ${gap.length} bytes, ${secondName}, in chunks of ${size}`
-            const mustWork = first === second && (gap === '' || (first === gzip && gap !== '\0x'))
+            const mustWork = first === second && gap === ''
             expect(mustWork ? [2] : [2, 'ERR_IMPORT'], name).toContain(await outcome(second))
             expect(await outcome(second.subarray(0, -6)), name).toBe('ERR_IMPORT')
           }
@@ -56,63 +55,22 @@ test.each(['ndjson', 'cloudevents'] as const)(
   },
 )
 
-test('padded gzip members are read whatever their sizes and chunks', async () => {
-  const parts = [0, 16_350, 16_384, 70_000, 300_000].flatMap((length) => [
-    gzipSync(JSON.stringify({ entity: 'a', fact: 'f', payload: 'x'.repeat(length) })),
-    Buffer.alloc(9),
-  ])
-  for (const size of [1, 7, 1 << 20])
-    expect(await (await memoryStore()).import(inChunks(parts, size))).toEqual({
-      events: 5,
-      skipped: 0,
-    })
-})
-
-test('a large event is imported like a small one, with the same derived id', async () => {
-  const payloads = [[1, { a: 2 }], [1, { a: 3 }], { base64: 'AQID' }, 'é\n"']
-  const imported = async (space: string) => {
+test.each([0, 16_350, 16_384, 70_000, 300_000])(
+  'after gzip members of %i bytes, only zeros may be left, whatever the chunks',
+  async (length) => {
+    const [first, second, third] = ['a', 'b', 'c'].map((entity) =>
+      gzipSync(JSON.stringify({ entity, fact: 'f', payload: 'x'.repeat(length) })),
+    ) as [Buffer, Buffer, Buffer]
     const store = await memoryStore()
-    const events = payloads.flatMap((payload, nth) =>
-      [`${nth}`, undefined].map((id) => ({
-        id,
-        entity: 'a',
-        fact: 'f',
-        tags: ['t'],
-        payload,
-        metadata: { a: [1] },
-      })),
-    )
-    await store.import(
-      Readable.from(
-        events.map((event) => JSON.stringify(event, null, 1).replace('{', `{${space}`)),
-      ),
-    )
-    return (await store.all().toArray()).map((event) => [
-      event.id,
-      event.tags,
-      event.contentType,
-      event.text(),
-      event.metadata,
-    ])
-  }
-  expect(await imported(' '.repeat(1 << 20))).toEqual(await imported(''))
-})
-
-test.each([
-  ['', '1'],
-  ['"clock":"2020-01-01T00:00:00Z",', '1'],
-  ['', '12345678901234567890'],
-  ['"clock":"2020-01-01T00:00:00Z",', '1e400'],
-])('an event with too many values to parse keeps its derived id: %s %s', async (clock, number) => {
-  const odd = String.raw`{"b":1.0, "4294967295":-0,"10":1E2,"9":[ ],"":{},"b":"\u0041\/\ud800\\","01":null,"-1":true,"__proto__":{"z":${number},"toJSON":0.10},"4294967294":"]"}`
-  const many = `[${odd},{"z":[${'7,'.repeat(100_000)}[]],"a":${odd}}]`
-  const contents = [`"payload":${many}`, `"payload":${number},"metadata":{"a":${many}}`]
-  const imported = async (space: string) => {
-    const store = await memoryStore()
-    await store.import(
-      Readable.from(contents.map((one) => `{${space}"entity":"a","fact":"f",${clock}${one}}`)),
-    )
-    return (await store.all().toArray()).map((event) => [event.id, event.text()])
-  }
-  expect(await imported(' '.repeat(1 << 20))).toEqual(await imported(''))
-})
+    await store.import([first, second])
+    for (const size of [1, 7, first.length + second.length, 1 << 20]) {
+      const ending = (...rest: Buffer[]) => store.import(inChunks([first, second, ...rest], size))
+      for (const zeros of [Buffer.alloc(1), Buffer.alloc(40)]) {
+        expect(await ending(zeros)).toEqual({ events: 0, skipped: 2 })
+        for (const more of [third, Buffer.from('x')])
+          await expect(ending(zeros, more, zeros)).rejects.toThrow('and then by other bytes')
+      }
+      await expect(ending(Buffer.from('x'))).rejects.toThrow('the compressed data is damaged')
+    }
+  },
+)

@@ -1,5 +1,6 @@
 // Reads whole files and streams from outside, each with a maximum. See docs/internals/limits.md.
 import { type FileHandle, open } from 'node:fs/promises'
+import { decodedText } from './decoding.js'
 import { coded } from './errors.js'
 
 /** The maximum for a file with keys, tokens, certificates or settings. */
@@ -49,4 +50,9 @@ export async function readFileAtMost(path: string, limit: number): Promise<Buffe
   } finally {
     await file.close()
   }
+}
+
+/** Reads a file that a person has saved, such as one with tokens or certificates. */
+export async function readTextFile(path: string, limit = SMALL_FILE_BYTES): Promise<string> {
+  return decodedText(await readFileAtMost(path, limit), path)
 }

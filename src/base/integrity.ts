@@ -3,7 +3,7 @@
 import type { Secret } from '../types/index.js'
 import { isRecord } from './describe.js'
 import { invalidArgument } from './errors.js'
-import { plainText } from './plain-text.js'
+import { encodingAdvice, plainText } from './plain-text.js'
 import { checkSecret, type KeyRing, keyRing, readSecret } from './secrets.js'
 import { type HeadText, parseHead } from './signed-formats.js'
 import { parseSigner, type Signer } from './signer.js'
@@ -58,7 +58,10 @@ export function trustedHead(value: unknown, argument: string): HeadText | undefi
   const note = typeof value === 'string' ? `${plainText(value).trimStart()}\n` : ''
   const head = parseHead(note.slice(0, note.indexOf('\n\n') + 1))
   if (head !== undefined) return head
-  throw invalidArgument(argument, 'must be a signed head, as signHead() returns it')
+  throw invalidArgument(
+    argument,
+    `must be a signed head, as signHead() returns it${encodingAdvice(value)}`,
+  )
 }
 
 /** Reads the secrets. Secret files must be outside `directory`, which is the store's directory if it has one. */

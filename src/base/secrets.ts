@@ -4,9 +4,10 @@ import { isAbsolute, relative, sep } from 'node:path'
 import process from 'node:process'
 import type { Secret } from '../types/index.js'
 import { piecesOf, readAtMost, SMALL_FILE_BYTES } from './bounded-reads.js'
+import { NOT_TEXT, textIfValid } from './decoding.js'
 import { isRecord } from './describe.js'
 import { invalidArgument, wrapThrown } from './errors.js'
-import { plainText } from './plain-text.js'
+import { encodingAdvice, plainText } from './plain-text.js'
 import { fillRandom, platform } from './platform.js'
 
 export const KEY_BYTES = 32
@@ -73,7 +74,7 @@ async function readPrivateFile(
   path: string,
   argument: string,
   stores: readonly (string | undefined)[],
-): Promise<Buffer> {
+): Promise<string> {
   const refused = (problem: string) =>
     invalidArgument(argument, `names the file ${shownName(path)}, which ${problem}`)
   try {
@@ -88,7 +89,9 @@ async function readPrivateFile(
       if (platform !== 'win32' && (mode & 0o007) !== 0) {
         throw refused("other users can access: run 'chmod 600' on it")
       }
-      return await readAtMost(piecesOf(file), SMALL_FILE_BYTES, argument)
+      const text = textIfValid(await readAtMost(piecesOf(file), SMALL_FILE_BYTES, argument))
+      if (text === undefined) throw refused(NOT_TEXT)
+      return text
     } finally {
       await file.close()
     }
@@ -114,7 +117,7 @@ export function keyRing(text: string, argument: string): KeyRing {
     const which = keys.length === 1 ? 'is not a key' : `has a malformed key, number ${wrong + 1}`
     throw invalidArgument(
       argument,
-      `${which}: a key is 32 random bytes in base64, as from generateKey() or 'tetralog keygen'`,
+      `${which}: a key is 32 random bytes in base64, as from generateKey() or 'tetralog keygen'${encodingAdvice(text)}`,
     )
   }
   // Buffer.from() would put the key into a pool whose memory unrelated buffers share.

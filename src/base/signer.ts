@@ -1,6 +1,7 @@
 // The key that signs heads, in the text form of Go's sumdb/note. No message quotes it.
 import { createPrivateKey, createPublicKey, hash, type KeyObject, sign } from 'node:crypto'
 import { invalidArgument } from './errors.js'
+import { encodingAdvice } from './plain-text.js'
 import { fillRandom } from './platform.js'
 import { ED25519, KEY_NAME } from './signed-formats.js'
 import { refuseExtraArguments } from './validate/arity.js'
@@ -66,7 +67,7 @@ export function parseSigner(text: string, argument: string): Signer {
   if (signer !== undefined && signer.id === id) return { name, id, key: signer.key }
   throw invalidArgument(
     argument,
-    "is not a signer: pass the line that begins with PRIVATE+KEY+, from generateSigner() or the first line of 'tetralog keygen NAME'",
+    `is not a signer: pass the line that begins with PRIVATE+KEY+, from generateSigner() or the first line of 'tetralog keygen NAME'${encodingAdvice(text)}`,
   )
 }
 

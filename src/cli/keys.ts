@@ -2,7 +2,7 @@
 // line.
 
 import { env } from 'node:process'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
+import { readTextFile } from '../base/bounded-reads.js'
 import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
 import { plainText } from '../base/plain-text.js'
@@ -51,8 +51,7 @@ export const SINCE = {
 export async function readSince({
   since,
 }: OptionValues<typeof SINCE>): Promise<string | undefined> {
-  const head =
-    since === undefined ? undefined : plainText(await readFileAtMost(since, SMALL_FILE_BYTES))
+  const head = since === undefined ? undefined : plainText(await readTextFile(since))
   trustedHead(head, 'the file of --since')
   return head
 }

@@ -1,5 +1,5 @@
 // Connects commands to a server instead of a directory. No message here shows a token, or a URL that may have one.
-import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
+import { readTextFile } from '../base/bounded-reads.js'
 import { TetralogError } from '../base/errors.js'
 import { plainLine, plainText } from '../base/plain-text.js'
 import { checkedCredentials, isServerUrl, type TlsSettings } from '../rpc/address.js'
@@ -106,7 +106,7 @@ function tokenOf({ values }: ServerCall): { token: string | undefined; source: s
 }
 
 async function pemIn(file: string, option: keyof TlsSettings): Promise<string> {
-  const text = await readFileAtMost(file, SMALL_FILE_BYTES).then(plainText, (error: Error) => {
+  const text = await readTextFile(file).then(plainText, (error: Error) => {
     throw new Error(`the file of --${option} cannot be read: ${error.message}`, { cause: error })
   })
   const kind = option === 'key' ? 'private key' : 'certificate'

@@ -3,6 +3,8 @@
 // A store signs a head, which is the root of a Merkle tree over all its events. With only the public key, these
 // functions verify such a head, that an event is part of it, or that a later head extends it. They need neither the
 // addon nor Node.js.
+
+import { encodingAdvice } from '../base/plain-text.js'
 import { PROOF_FORMAT, parseCount, parseHead } from '../base/signed-formats.js'
 import { fromBase64, hashOf } from './bytes.js'
 import { type ProvedEvent, readExtra } from './event.js'
@@ -112,7 +114,9 @@ export function verifyEvent(proof: string, verifiers: string | readonly string[]
   const [format, extra = '', index = '', ...path] = end < 0 ? [] : text.slice(0, end).split('\n')
   const position = index.startsWith('index ') ? parseCount(index.slice('index '.length)) : undefined
   if (format !== PROOF_FORMAT || !extra.startsWith('extra ') || position === undefined) {
-    refuse('The text is not the proof of an event: pass the whole result of proveEvent().')
+    refuse(
+      `The text is not the proof of an event: pass the whole result of proveEvent()${encodingAdvice(proof)}.`,
+    )
   }
   const head = text.slice(end + 2)
   const tree = verifyHead(head, verifiers)

@@ -2,7 +2,7 @@
 import { hashes, verify } from '@noble/ed25519'
 import { sha256, sha512 } from '@noble/hashes/sha2.js'
 import { bytesToHex, concatBytes } from '@noble/hashes/utils.js'
-import { plainLine, plainText } from '../base/plain-text.js'
+import { encodingAdvice, plainLine, plainText } from '../base/plain-text.js'
 import { ED25519, KEY_NAME } from '../base/signed-formats.js'
 import { fromBase64, utf8 } from './bytes.js'
 import { refuse } from './refusal.js'
@@ -28,7 +28,7 @@ function verifierOf(text: unknown): Verifier {
   const [, name = '', id = '', encoded = ''] = parts ?? []
   if (!KEY_NAME.test(name)) {
     refuse(
-      'A verifier must be the public key NAME+ID+KEY that generateSigner() returns, not the name of a file.',
+      `A verifier must be the public key NAME+ID+KEY that generateSigner() returns, not the name of a file${encodingAdvice(text)}.`,
     )
   }
   const key = fromBase64(encoded, "A verifier's key")
@@ -39,15 +39,9 @@ function verifierOf(text: unknown): Verifier {
   return { name, id, key: key.subarray(1) }
 }
 
-/**
- * The forms that the dash before a signature takes in Windows code pages, as when PowerShell captures a command's
- * output.
- */
-const GARBLED_DASH = /^(?:ΓÇö|ÔÇö|â€”|\ufffd) /gm
-
 /** Undoes the changes that saving a head or a proof as text may have made, such as different line endings. */
 export const restored = (text: unknown): string =>
-  typeof text === 'string' ? plainText(text).trimStart().replace(GARBLED_DASH, '— ') : ''
+  typeof text === 'string' ? plainText(text).trimStart() : ''
 
 /** Returns the text of a note, and the names of the verifiers that signed it. Other signatures are ignored. */
 export function openNote(
@@ -58,12 +52,18 @@ export function openNote(
   const note = restored(given)
   const end = note.lastIndexOf('\n\n')
   if (end < 0 || /(?!\n)[\p{Cc}\p{Cs}]/u.test(note)) {
-    refuse('The head is not a signed note: pass the whole result of signHead(), as a string.')
+    refuse(
+      `The head is not a signed note: pass the whole result of signHead(), as a string${encodingAdvice(given)}.`,
+    )
   }
   const text = note.slice(0, end + 1)
   const lines = note.slice(end + 2, -1).split('\n')
   if (lines.length > MAX_SIGNATURES) refuse(`The head has over ${MAX_SIGNATURES} signatures.`)
   const names = lines.flatMap((line) => {
+    if (!line.startsWith('— '))
+      refuse(
+        'A signature does not begin with an em dash (U+2014). A change of encoding can garble it, so keep heads and proofs in UTF-8.',
+      )
     const [, name = '', encoded = ''] = /^— (\S+) (\S+)$/.exec(line) ?? []
     const bytes = fromBase64(encoded, 'A signature')
     if (!KEY_NAME.test(name) || bytes.length <= ID_BYTES) refuse('A signature is malformed.')

@@ -1,8 +1,9 @@
 // Validates a server's address and the settings for connecting to it.
 
+import { decodedText } from '../base/decoding.js'
 import { describe, messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
-import { plainLine, plainText } from '../base/plain-text.js'
+import { encodingAdvice, plainLine, plainText } from '../base/plain-text.js'
 import { getBuiltinModule } from '../base/platform.js'
 import { isUint8 } from '../base/validate/bytes.js'
 import type { Fields } from '../base/validate/options.js'
@@ -47,13 +48,21 @@ export function checkedToken(token: unknown, argument: string): string | undefin
   const text = typeof token === 'string' ? plainLine(token) : ''
   if (/^[!-~]+$/.test(text)) return text
   // Never quote the token in the message.
-  throw invalidArgument(argument, 'must be a string without spaces or line breaks, and not empty')
+  throw invalidArgument(
+    argument,
+    `must be a string without spaces or line breaks, and not empty${encodingAdvice(token)}`,
+  )
 }
 
+/** The first byte of a certificate or key in DER. */
+const DER_SEQUENCE = 0x30
+
 /** Returns a file's contents as text if they are PEM, and undefined otherwise. */
-function pemOf(given: unknown): string | undefined {
+function pemOf(given: unknown, argument: string): string | undefined {
+  if (isUint8(given) && given[0] === DER_SEQUENCE && !Buffer.from(given).includes('-----BEGIN'))
+    return undefined
   const text = plainText(
-    isUint8(given) ? Buffer.from(given) : typeof given === 'string' ? given : '',
+    isUint8(given) ? decodedText(given, argument) : typeof given === 'string' ? given : '',
   )
   return text.includes('-----BEGIN') ? text : undefined
 }
@@ -61,14 +70,14 @@ function pemOf(given: unknown): string | undefined {
 /** Validates certificates and converts them to PEM, because Node.js silently ignores any other format. */
 function checkedCertificates(given: unknown, argument: string): string | undefined {
   if (given === undefined) return undefined
-  const pem = pemOf(given)
+  const pem = pemOf(given, argument)
   try {
     const first = new (getBuiltinModule('node:crypto').X509Certificate)(pem ?? (given as Buffer))
     return pem ?? first.toString()
   } catch {
     throw invalidArgument(
       argument,
-      'must be a certificate, as text in PEM or as bytes in PEM or DER: read its file first',
+      `must be a certificate, as text in PEM or as bytes in PEM or DER: read its file first${encodingAdvice(given)}`,
     )
   }
 }
@@ -76,14 +85,14 @@ function checkedCertificates(given: unknown, argument: string): string | undefin
 /** Validates a private key against its certificate. No message quotes the key. */
 function checkedKey(given: unknown, cert: string, options: string): string {
   const { createPrivateKey, X509Certificate } = getBuiltinModule('node:crypto')
-  const key = pemOf(given) ?? ''
+  const key = pemOf(given, `${options}.key`) ?? ''
   let isOwn: boolean
   try {
     isOwn = new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase: '' }))
   } catch {
     throw invalidArgument(
       `${options}.key`,
-      'must be a private key in PEM, without a password: read its file first',
+      `must be a private key in PEM, without a password: read its file first${encodingAdvice(given)}`,
     )
   }
   if (!isOwn) {

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import { readAtMost, readFileAtMost } from '../../base/bounded-reads.js'
+import { readAtMost, readTextFile } from '../../base/bounded-reads.js'
+import { decodedText } from '../../base/decoding.js'
 import { hasCode } from '../../base/errors.js'
 import { plainText } from '../../base/plain-text.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -38,9 +39,12 @@ and others in base64. The fields 'payloadBase64' and 'metadataBase64' always hav
   async run({ args, values, terminal }) {
     const [file, verifier] = args as [string, string]
     const text = plainText(
-      await (file === '-'
-        ? readAtMost(terminal.streams.stdin, MAX_PROOF_BYTES, 'The input')
-        : readFileAtMost(file, MAX_PROOF_BYTES)),
+      file === '-'
+        ? decodedText(
+            await readAtMost(terminal.streams.stdin, MAX_PROOF_BYTES, 'The input'),
+            'The input',
+          )
+        : await readTextFile(file, MAX_PROOF_BYTES),
     )
     let checked: ProofResult
     try {

@@ -7,7 +7,7 @@ import {
   type SecureClientSessionOptions,
 } from 'node:http2'
 import { unescape as decoded } from 'node:querystring'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
+import { readTextFile } from '../../base/bounded-reads.js'
 import { plainText } from '../../base/plain-text.js'
 import { Frames } from '../../server/grpc/frames.js'
 import { Empty, message, string } from '../../server/grpc/schema.js'
@@ -108,9 +108,7 @@ export class KurrentSource {
     )
     const isOn = (name: string): boolean => settings.get(name)?.toLowerCase() !== 'false'
     const file = async (name: string): Promise<string | undefined> =>
-      settings.has(name)
-        ? plainText(await readFileAtMost(settings.get(name) as string, SMALL_FILE_BYTES))
-        : undefined
+      settings.has(name) ? plainText(await readTextFile(settings.get(name) as string)) : undefined
     this.#scheme = isOn('tls') ? 'https' : 'http'
     this.#hosts = hosts.split(',').map((host) => (/:\d+$/.test(host) ? host : `${host}:2113`))
     this.#needsLeader = !OTHER_PREFERENCES.includes(

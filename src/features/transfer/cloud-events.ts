@@ -27,7 +27,6 @@ import {
 } from './format.js'
 import { isJson as isValidJson } from './json-scanner.js'
 import { InputError, inOneLine, memberTexts, tooDeep } from './json-text.js'
-import { listWithin } from './list-within.js'
 
 /** The attributes that mean the same for every producer. */
 const STANDARD_ATTRIBUTES = [
@@ -246,8 +245,9 @@ function noCloudEvent(value: object): InputError {
   if ('entity' in value && 'fact' in value) {
     return new InputError("this is not a CloudEvent: import it with the format 'ndjson'")
   }
-  const missing = 'this is not a CloudEvent, which has a specversion, an id, a source and a type'
-  return listWithin(value) ?? new InputError(missing)
+  return new InputError(
+    'this is not a CloudEvent, which has a specversion, an id, a source and a type',
+  )
 }
 
 function payloadOf(

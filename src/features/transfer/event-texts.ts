@@ -1,7 +1,7 @@
 // Splits the bytes of a file into the texts of its events, which are consecutive JSON objects. An object may take one
 // line, span several or share one, and arrays may enclose them.
 import { InputError, offsetOfMember } from './json-text.js'
-import { textOf, UnreadableInput } from './text.js'
+import { UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */
 export interface ImportOrigin {
@@ -278,13 +278,13 @@ class EventSplitter {
 /** A stream may yield a whole file as one chunk. */
 const PIECE_BYTES = 256 * 1024
 
-/** Yields the events of a file, in one array for each piece. */
+/** Yields the events of a text in UTF-8, in one array for each piece. */
 export async function* eventTextsOf(
-  chunks: AsyncIterable<Uint8Array>,
+  chunks: AsyncIterable<Buffer>,
 ): AsyncGenerator<EventText[], void> {
   const splitter = new EventSplitter()
   try {
-    for await (const chunk of textOf(chunks))
+    for await (const chunk of chunks)
       for (let at = 0; at < chunk.length; at += PIECE_BYTES)
         yield splitter.push(chunk.subarray(at, at + PIECE_BYTES))
   } catch (error) {

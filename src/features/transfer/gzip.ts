@@ -1,49 +1,37 @@
-// Decompresses all members of a gzip file. Node.js stops silently at a zero byte after a member, but tapes and block devices
-// pad files with zeros, and such files may have been joined.
+// Decompresses a gzip file. Node.js reads all its members, but stops silently at a zero byte after one. So this checks
+// that only zeros are left over.
 import { createGunzip, type Gunzip } from 'node:zlib'
+
+/** Other bytes follow the zeros after the compressed data. */
+export class LeftOverBytes extends Error {}
 
 export async function* gzipDecompressed(
   chunks: AsyncIterable<Buffer>,
 ): AsyncGenerator<Buffer, void> {
-  const input = chunks[Symbol.asyncIterator]()
-  const next = async (): Promise<Buffer | undefined> => (await input.next()).value
-  try {
-    for (let rest = await next(); rest !== undefined; ) {
-      const start = rest.findIndex((byte) => byte !== 0)
-      if (start < 0) {
-        rest = await next()
-        continue
-      }
-      const gunzip = createGunzip()
-      const feeding = feed(gunzip, rest.subarray(start), next)
-      feeding.catch((error: Error) => gunzip.destroy(error))
-      yield* gunzip
-      rest = await feeding
-    }
-  } finally {
-    // Not awaited, because the source may be stalled.
-    input.return?.().catch(() => {})
-  }
+  const gunzip = createGunzip()
+  const feeding = feed(gunzip, chunks)
+  feeding.catch((error: Error) => gunzip.destroy(error))
+  yield* gunzip
+  if (!(await feeding)) throw new LeftOverBytes()
 }
 
-/** Writes chunks until the stream takes no more. Returns the rest of that chunk, or undefined at the end of the input. */
-async function feed(
-  gunzip: Gunzip,
-  first: Buffer,
-  next: () => Promise<Buffer | undefined>,
-): Promise<Buffer | undefined> {
+/** Writes chunks for as long as the stream takes them. Returns whether all the bytes that it left are zeros. */
+async function feed(gunzip: Gunzip, chunks: AsyncIterable<Buffer>): Promise<boolean> {
   let onTaken = (): void => {}
   // A stream that has ended may never confirm its last write.
   gunzip.once('close', () => onTaken())
-  for (let chunk: Buffer | undefined = first; chunk !== undefined; chunk = await next()) {
-    const before = gunzip.bytesWritten
-    await new Promise<void>((resolve) => {
-      onTaken = resolve
-      gunzip.write(chunk, () => resolve())
-    })
-    const taken = gunzip.bytesWritten - before
-    if (taken < chunk.length || gunzip.destroyed) return chunk.subarray(taken)
+  let offered = 0
+  for await (const chunk of chunks) {
+    if (gunzip.bytesWritten === offered) {
+      await new Promise<void>((resolve) => {
+        onTaken = resolve
+        gunzip.write(chunk, () => resolve())
+      })
+    }
+    const left = chunk.subarray(Math.max(gunzip.bytesWritten - offered, 0))
+    if (left.some((byte) => byte !== 0)) return false
+    offered += chunk.length
   }
   gunzip.end()
-  return undefined
+  return true
 }

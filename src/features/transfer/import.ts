@@ -7,6 +7,7 @@
 import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
+import { NOT_TEXT } from '../../base/decoding.js'
 import { describe, isRecord } from '../../base/describe.js'
 import { fromSystem, importRefused, PAYLOAD_MAX_BYTES, TetralogError } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -35,6 +36,9 @@ const NO_EVENT = {
     'this is not NDJSON, which has one event on each line, like {"entity":"order:1","fact":"placed"}',
   cloudevents: 'this is not a CloudEvent in JSON, which is an object in braces',
 } as const
+
+const READABLE =
+  'A file must be text in UTF-8 or UTF-16, which may be compressed once, with gzip or zstd'
 
 const READ_OPTIONS = { highWaterMark: 256 * 1024 }
 
@@ -149,10 +153,11 @@ function readPiece(
     return read(value, json)
   }
   const json = bytes.toString('utf8')
-  if (json.includes('\ufffd') && !isUtf8(bytes)) {
-    throw new InputError('this is not UTF-8: save the file as UTF-8', json.indexOf('\ufffd'))
-  }
-  if (line === 1 && column === 1 && !json.startsWith('{')) throw new InputError(noEvent)
+  const isValid = !json.includes('\ufffd') || isUtf8(bytes)
+  if (line === 1 && (column === 1 || !isValid) && !json.startsWith('{'))
+    throw new InputError(`${noEvent}. ${READABLE}`)
+  if (!isValid || json.startsWith('{\0'))
+    throw new InputError(`this ${NOT_TEXT}`, isValid ? 0 : json.indexOf('\ufffd'))
   let value: unknown
   try {
     value = parseJson(json)

@@ -25,7 +25,6 @@ import {
   typeOfCopy,
 } from './format.js'
 import { InputError, inOneLine, memberTexts } from './json-text.js'
-import { listWithin } from './list-within.js'
 
 /** The members that an import keeps. */
 const IMPORTED_MEMBERS = [
@@ -182,13 +181,15 @@ function unknown(line: Line, member: string, members: readonly string[]): InputE
   if (line.fact === undefined && isCloudEvent(line)) {
     return new InputError("this is a CloudEvent: import it with the format 'cloudevents'")
   }
-  const list = line.entity === undefined && line.fact === undefined ? listWithin(line) : undefined
-  if (list !== undefined) return list
+  const lacks =
+    line.entity === undefined && line.fact === undefined
+      ? 'this object has no entity and no fact, and '
+      : ''
   const meant = suggest(member, members)
   const hint = meant === undefined ? '' : `, perhaps you mean '${meant}'`
   const known = members.join(', ')
   return new InputError(
-    `'${member}' is not a member of an event${hint}; there are ${known}`,
+    `${lacks}'${member}' is not a member of an event${hint}; there are ${known}`,
     member,
   )
 }

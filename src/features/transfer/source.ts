@@ -10,7 +10,7 @@ import {
 } from './event-texts.js'
 import type { InputError } from './json-text.js'
 import type { ProgressReport } from './progress.js'
-import { UnreadableInput } from './text.js'
+import { textOf, UnreadableInput } from './text.js'
 
 /** An event that was passed as an object, with its number in the source, counted from 1. */
 export class ObjectEvent implements ImportOrigin {
@@ -60,7 +60,7 @@ export class SourceReader {
     this.#iterator = iterator
     const first = await iterator.next()
     if (first.done) return
-    if (isText(first.value)) yield* eventTextsOf(this.#texts(first.value, iterator))
+    if (isText(first.value)) yield* eventTextsOf(textOf(this.#texts(first.value, iterator)))
     else yield* objects(first.value, iterator, isAsync ? 1 : SYNC_BATCH)
   }
 

@@ -10,7 +10,6 @@ import {
   jwtVerify,
 } from 'jose'
 import { describe } from '../../base/describe.js'
-import { decodedText } from '../../base/plain-text.js'
 import { stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
@@ -56,6 +55,7 @@ export class SignedTokens {
   /** Reads the keys, now and whenever they change. A provider that is unavailable does not keep the server from starting. */
   async follow(limits: Limits, onChange: () => void): Promise<void> {
     const { secret, jwks } = this.#settings
+    const asSaved = (text: string): string => text
     const load = async (source: string, use: (text: string) => void): Promise<void> => {
       const take = (text: string): void => {
         use(text)
@@ -67,10 +67,10 @@ export class SignedTokens {
         void this.#fetcher.refresh()
         return
       }
-      const texts = await readTexts([source], decodedText)
+      const texts = await readTexts([source], asSaved)
       take(texts.join())
       const takeAll = (all: string[]): void => take(all.join())
-      this.#watches.push(watchTexts([source], texts, limits.pollMs, takeAll, decodedText))
+      this.#watches.push(watchTexts([source], texts, limits.pollMs, takeAll, asSaved))
     }
     if (secret !== undefined) {
       await load(secret, (text) => {

@@ -2,6 +2,7 @@
 
 import { createPublicKey, type JsonWebKey } from 'node:crypto'
 import type { JSONWebKeySet, JWK } from 'jose'
+import { decodedText } from '../../base/decoding.js'
 import { isRecord } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { plainText } from '../../base/plain-text.js'
@@ -27,7 +28,6 @@ export function secretsIn(text: string, path: string): [Uint8Array, ...Uint8Arra
   if (secret.length < MIN_SECRET_BYTES) throw refuse(`has fewer than ${MIN_SECRET_BYTES} bytes`)
   // With a public key as the secret, anybody could sign.
   if (/-----BEGIN|"kty"/.test(text)) throw refuse('has a key or certificate, not a shared secret')
-  if (text.includes('\ufffd')) throw refuse('is not text')
   if (secret.length < GOOD_SECRET_BYTES) {
     warn(
       'TETRALOG_SERVER_FILE',
@@ -180,7 +180,7 @@ async function download(url: string, signal: AbortSignal): Promise<string> {
     if (length > MAX_KEY_SET_BYTES) throw new Error(`more than ${MAX_KEY_SET_BYTES} bytes`)
     chunks.push(chunk)
   }
-  return Buffer.concat(chunks).toString()
+  return decodedText(Buffer.concat(chunks), 'the response')
 }
 
 /** Rethrows the error of reading a secret's file without its path, which may be the secret itself. */

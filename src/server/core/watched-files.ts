@@ -1,7 +1,7 @@
 // Reloads files when they change. It polls and compares their contents, because change notifications and modification times are
 // unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
-import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
+import { readTextFile } from '../../base/bounded-reads.js'
 import { fromSystem } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { plainText } from '../../base/plain-text.js'
@@ -9,13 +9,14 @@ import { warn } from '../../base/warnings.js'
 
 const reads = new Set<Promise<unknown>>()
 
-export function readTexts(paths: readonly string[], decode = plainText): Promise<string[]> {
+/** Reads files, and passes each text through `normalise`. */
+export function readTexts(paths: readonly string[], normalise = plainText): Promise<string[]> {
   const read = (path: string): Promise<string> => {
-    const bytes = readFileAtMost(path, SMALL_FILE_BYTES)
-    reads.add(bytes)
-    return bytes
-      .finally(() => reads.delete(bytes))
-      .then(decode, (error: unknown) => {
+    const text = readTextFile(path)
+    reads.add(text)
+    return text
+      .finally(() => reads.delete(text))
+      .then(normalise, (error: unknown) => {
         throw fromSystem(path, error)
       })
   }
@@ -36,13 +37,13 @@ export function watchTexts(
   first: readonly string[],
   pollMs: number,
   take: (texts: string[]) => void,
-  decode = plainText,
+  normalise = plainText,
 ): () => void {
   let taken = first.join('\0')
   let seen = taken
   const task = new Task({ backoff: [pollMs, pollMs] })
   const look = async (): Promise<void> => {
-    const texts = await readTexts(paths, decode).catch((error: Error) => error)
+    const texts = await readTexts(paths, normalise).catch((error: Error) => error)
     if (task.isStopped) return
     const before = seen
     seen = Array.isArray(texts) ? texts.join('\0') : texts.message

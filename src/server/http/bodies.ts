@@ -1,5 +1,4 @@
 // Reads request bodies. They are parsed as JSON whatever their content type says, because curl labels everything as a form.
-import { isUtf8 } from 'node:buffer'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
@@ -14,6 +13,7 @@ import { InputError } from '../../features/transfer/json-text.js'
 import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjson.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
+import { readText, slicesOf } from './body-text.js'
 import { conditionsOf } from './conditions.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 import { withExactNumbers } from './filters.js'
@@ -41,7 +41,7 @@ export async function readObject<K extends string>(
   known: readonly K[],
   { limit = SMALL_BODY_BYTES, allowsNull = false, hasFilters = false } = {},
 ): Promise<Fields<K>> {
-  const json = (await exchange.body(limit)).toString()
+  const json = (await readText(exchange, limit)).toString()
   let value: unknown
   try {
     value = json === '' ? {} : parseExact(json)
@@ -58,9 +58,8 @@ export async function readObject<K extends string>(
 
 /** Reads one event, a list, lines, or `{ events, expect, unless, durability }`. Payloads and metadata stay as they are written. */
 export async function readPosted(exchange: HttpExchange): Promise<AppendBody> {
-  const body = await exchange.body()
+  const body = await readText(exchange)
   const owner = exchange.turns
-  if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   const first = body.toString('utf8', 0, SLICE_BYTES).trimStart()[0]
   if (first !== '{' && first !== '[') {
     const example = '{"entity":"order:1","fact":"placed"}'
@@ -101,13 +100,12 @@ export async function readPosted(exchange: HttpExchange): Promise<AppendBody> {
   }
 }
 
-/** Reads one JSON object or a list of them, and converts each with `read`. */
+/** Reads one JSON object or a list of them from valid UTF-8, and converts each with `read`. */
 export async function readEach<T>(
   body: Buffer,
   read: (parsed: ParsedJson, index: number) => T,
   owner: TurnOwner,
 ): Promise<T[]> {
-  if (!isUtf8(body)) throw invalidArgument('body', 'must be text in UTF-8')
   try {
     return await eventsOf(await cut(body, owner), read, owner)
   } catch (error) {
@@ -130,14 +128,8 @@ function withoutNulls(object: object, names: readonly string[] = Object.keys(obj
 }
 
 async function cut(bytes: Buffer, owner: TurnOwner): Promise<EventText[]> {
-  async function* slices(): AsyncGenerator<Buffer> {
-    for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
-      if (at > 0 && resultBudget.isSpent()) await resultBudget.nextTurn(owner)
-      yield bytes.subarray(at, at + SLICE_BYTES)
-    }
-  }
   const all: EventText[] = []
-  for await (const pieces of eventTextsOf(slices())) {
+  for await (const pieces of eventTextsOf(slicesOf(bytes, owner))) {
     for (const piece of pieces) all.push(piece)
     if (all.length > MAX_EVENTS) throw limitExceeded('events', 'events', MAX_EVENTS, all.length)
   }

@@ -16,6 +16,7 @@ import type { Store } from '../../store.js'
 import type { NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { isNested, readEach } from './bodies.js'
+import { readText } from './body-text.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 import { type ParsedJson, scanInTurns } from './parsing.js'
 
@@ -45,7 +46,7 @@ export async function readCloudEvents(exchange: HttpExchange): Promise<ImportedE
     const detail = `Only the JSON format of CloudEvents is known: send ${CLOUD_EVENT} or ${CLOUD_EVENTS}, or use binary mode.`
     throw new HttpError(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Type' })
   }
-  const body = await exchange.body()
+  const body = await readText(exchange)
   const [start, shape] = type === CLOUD_EVENT ? ['{', 'object'] : ['[', 'list']
   if (body.toString('utf8', 0, SLICE_BYTES).trimStart()[0] !== start)
     throw invalidArgument('body', `must be a JSON ${shape} for ${type}`)
@@ -99,7 +100,10 @@ async function payloadOf(body: Buffer, contentType: string, owner: TurnOwner): P
     return kind === PAYLOAD_KIND.text && isUtf8(body) ? body.toString() : body
   if (isUtf8(body) && (await scanInTurns(new JsonScanner(body), owner)))
     return new JsonText(body.toString().trim())
-  throw invalidArgument('body', `must be JSON for the content type ${describe(contentType)}`)
+  throw invalidArgument(
+    'body',
+    `must be JSON in UTF-8 for the content type ${describe(contentType)}`,
+  )
 }
 
 /** Not all senders escape values, so a percent sign without two digits denotes itself. */

@@ -124,18 +124,28 @@ export class HttpExchange {
     else this.#stream.destroy(new Error('The answer was cut.'))
   }
 
+  /** Throws unless both the limit and the server's memory budget allow a body of this length. */
+  countBody(length: number, limit = this.#shared.limits.bodyBytes): void {
+    const { memory, metrics } = this.#shared
+    if (length > limit) throw this.#tooLarge(length, limit)
+    if (this.#reservation.growTo(length)) return
+    metrics.refused('bodies')
+    throw tooMany(`${memory.limit} bytes in bodies`, memory.limit)
+  }
+
+  #tooLarge(actual: number, limit: number): HttpError {
+    this.#shared.metrics.refused('body')
+    const detail = `The body has more than ${limit} bytes: send less at once.`
+    return new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit, actual })
+  }
+
   /** Reads the whole body. It counts against the server's memory budget until `releaseBody()`. */
   async body(limit = this.#shared.limits.bodyBytes): Promise<Buffer> {
-    const { limits, memory, metrics } = this.#shared
+    const { limits, metrics } = this.#shared
     const { signal } = this
     const request = this.#request
-    const tooLarge = (actual: number): HttpError => {
-      metrics.refused('body')
-      const detail = `The body has more than ${limit} bytes: send less at once.`
-      return new HttpError(413, 'ERR_LIMIT_EXCEEDED', detail, { argument: 'body', limit, actual })
-    }
     const announced = Number(this.headers['content-length'] ?? 0)
-    if (announced > limit) throw tooLarge(announced)
+    if (announced > limit) throw this.#tooLarge(announced, limit)
     if ((this.headers['content-encoding'] ?? 'identity') !== 'identity') {
       const detail = 'The body must not be compressed: send it without Content-Encoding.'
       throw new HttpError(415, 'ERR_INVALID_ARGUMENT', detail, { argument: 'Content-Encoding' })
@@ -155,10 +165,10 @@ export class HttpExchange {
         if (chunks.push(chunk) - joined === JOINED_CHUNKS) {
           chunks.push(Buffer.concat(chunks.splice(joined++)))
         }
-        if (length > limit) fail(tooLarge(length))
-        else if (!this.#reservation.growTo(length)) {
-          metrics.refused('bodies')
-          fail(tooMany(`${memory.limit} bytes in bodies`, memory.limit))
+        try {
+          this.countBody(length, limit)
+        } catch (error) {
+          fail(error)
         }
       }
       const stop = (): void => {
