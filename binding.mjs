@@ -3,7 +3,7 @@ import { dirname, isAbsolute, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** Must equal the addon's version, because the interface between the two can change with any release. */
-const VERSION = '0.4.0'
+const VERSION = '0.5.0'
 
 const supported = 'Linux and macOS (x64, arm64) and Windows (x64)'
 

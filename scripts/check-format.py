@@ -104,7 +104,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ != 1 or incompatible & ~1023:
+    if format_ not in (1, 2) or incompatible & ~1023:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import type { JournalItem, Store } from '../../index.js'
 import { decodeItem, type Item } from '../../src/cluster/items.js'
+import { PROTOCOL } from '../../src/native/layouts.js'
 import { messagesOf } from '../helpers/channels.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
@@ -336,6 +337,7 @@ describe('a node stops, names the item and still reads', () => {
 
   test.each([
     ['newer', 'of a newer format', (item: Buffer) => item.fill(9, 8, 9)],
+    ['newer', 'of a later release', (item: Buffer) => item.fill(PROTOCOL + 1, 10, 11)],
     ['changed', 'cut off', (item: Buffer) => item.subarray(0, 50)],
     ['changed', 'damaged', (item: Buffer) => item.fill(0x55, item.length - 9, item.length - 6)],
   ])('as %s at an item that is %s', async (reason, _, change) => {

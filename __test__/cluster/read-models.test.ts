@@ -46,7 +46,7 @@ async function expire(store: Store): Promise<void> {
 
 test('a read model that starts while another node saves the first state goes on from that', async () => {
   const { a, b } = await withModel()
-  const held = holdCall(b.store, 'beginModel')
+  const held = holdCall(b.store, 'beginProjection')
   const late = b.store.project(count, OVER)
   const release = await held
   await expire(a.store)
@@ -57,7 +57,7 @@ test('a read model that starts while another node saves the first state goes on 
 
 test('it does not set back the saved position, which retention rules rely on', async () => {
   const { a, b, model } = await withModel()
-  const held = holdCall(b.store, 'beginModel')
+  const held = holdCall(b.store, 'beginProjection')
   const late = b.store.project(count, OVER)
   const release = await held
   await model.close()
@@ -65,14 +65,14 @@ test('it does not set back the saved position, which retention rules rely on', a
   await late.upTo()
   await a.store.sync()
   const [record] = (await embeddedContextOf(a.store).projections.records.all()).values()
-  expect(record?.model?.position).toBe(5)
+  expect(record?.projection?.position).toBe(5)
 })
 
 test('a state that was copied before a deletion and its compaction does not replace a valid one', async () => {
   const { a, b, journal, model } = await withModel()
   await expire(a.store)
   await model.upTo((await a.store.append(EVENT)).position)
-  const held = holdCall(a.store, 'saveModel')
+  const held = holdCall(a.store, 'saveProjection')
   const closed = model.close()
   const release = await held
   await b.store.delete('other')
@@ -138,7 +138,7 @@ test('a read model goes on while its state is saved, because the node may be wai
   const model = a.store.project({ ...count, snapshotEvery: 1 }, OVER)
   await model.upTo()
   const time = vi.spyOn(embeddedContextOf(a.store).time, 'now').mockReturnValue(Date.now() + 60_000)
-  const held = holdCall(a.store, 'saveModel')
+  const held = holdCall(a.store, 'saveProjection')
   await b.store.append(EVENT)
   const release = await held
   time.mockRestore()

@@ -45,10 +45,11 @@ function readPatterns(from: PackedReader): [number, string][] {
 }
 
 export function readFilter(from: PackedReader): Record<string, unknown> {
-  const present = from.u8()
+  const present = from.u8() | (from.u8() << 8)
   const filter: Record<string, unknown> = {}
   if (present & 1) filter.entity = readPatterns(from)
-  if (present & 2) filter.fact = from.list(() => from.text())
+  if (present & 2)
+    filter.fact = readPatterns(from).map(([kind, text]) => (kind === 0 ? text : [kind, text]))
   if (present & 4) filter.scope = readPatterns(from)
   if (present & 8) {
     const bounds = from.u8()
@@ -66,6 +67,7 @@ export function readFilter(from: PackedReader): Record<string, unknown> {
   if (present & 32) filter.all = from.list(() => from.text())
   if (present & 64) filter.payload = JSON.parse(from.text())
   if (present & 128) filter.metadata = JSON.parse(from.text())
+  if (present & 256) filter.id = from.list(() => from.raw(16).toString('hex'))
   return filter
 }
 
@@ -140,6 +142,7 @@ export function readSubmission(bytes: Uint8Array): PackedAppend[] {
     const eventCount = from.u32()
     const mapCount = from.u32()
     const unlessCount = from.u32()
+    from.raw(from.u32())
     const map = Array.from({ length: mapCount }, (): [string, number, number] => [
       from.text(),
       from.u8(),

@@ -70,7 +70,7 @@ test.each(['plain', 'shared'])('a %s service sees what commands change', async (
   ])
 })
 
-test('a writer that takes no commands, as those of older releases, is named', {
+test('a writer that takes no commands is named', {
   tags: 'slow',
 }, async () => {
   const data = temporaryFolder()

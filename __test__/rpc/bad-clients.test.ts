@@ -5,9 +5,10 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { allSpec, streamSpec } from '../../src/log/read/spec.js'
+import { PROTOCOL } from '../../src/native/layouts.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
 import { addressOf, type DiscoveryFile, identityOf } from '../../src/open/shared/discovery-file.js'
-import { encode, KIND, VERSION } from '../../src/rpc/messages.js'
+import { encode, KIND } from '../../src/rpc/messages.js'
 import { READING_CALLS } from '../../src/rpc/reading-calls.js'
 import type { Program } from '../helpers/child.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
@@ -87,7 +88,7 @@ test('every call is answered, whatever its arguments are', async () => {
   const spec = new Uint8Array(streamSpec(PLACED.entity, {}, undefined))
   const named = (value: unknown) =>
     Object.fromEntries(
-      'name key holder holding spec position filters entity kind value id append members'
+      'name key owner holding spec position filters entity kind value id append members'
         .split(' ')
         .map((key) => [key, value]),
     )
@@ -173,7 +174,7 @@ test('the writer of a directory takes nothing from who lacks the secret of LINK'
   const link = JSON.parse(readFileSync(join(folder, 'LINK'), 'utf8')) as DiscoveryFile
   const { address, close } = await addressOf(folder, link)
   const handshakeRequest = {
-    version: VERSION,
+    version: PROTOCOL,
     secret: link.secret,
     directory: await identityOf(folder),
   }

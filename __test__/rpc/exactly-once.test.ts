@@ -177,7 +177,7 @@ const CASES: Case[] = [
     due: 0,
   },
   {
-    name: 'forget',
+    name: 'delete',
     first: (client) => client.delete('cart'),
     later: (store, { id }: { id: string }) =>
       Promise.all([store.undelete(id), store.append(added(2))]),
@@ -280,7 +280,7 @@ describe('when the record of a client is pruned', () => {
     const { own, server } = await clientOfServer()
     const raw = await rawClient(server.url, token)
     await raw.handshake()
-    const values = [{ kind: 'meta', name: 'n', value: Buffer.from('1'), restsOn: -1 }]
+    const values = [{ kind: 'meta', name: 'n', value: Buffer.from('1'), dependsOn: -1 }]
     const header = { client: 'c', sequence: 0, attempt: 0, time: Date.now() }
     expect(await raw.call('setValues', values, header)).toMatchObject({ kind: KIND.result })
     await own.meta.set('n', 2)

@@ -2,14 +2,13 @@
 // @module-tag slow
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
-import { OLDEST_SHARING_VERSION } from '../../src/open/shared/releases.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { IS_FULL, Model, TIMEOUT_MS } from './model.js'
 import { check } from './model-check.js'
-import { finish, kill, olderPackage, server, writerOf } from './processes.js'
+import { finish, kill, server, writerOf } from './processes.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
 
@@ -29,7 +28,7 @@ function endOne(model: Model, folder: string, round: number): Promise<void> {
 test('processes share a directory with one of an older version, which writes first and lacks a call', async () => {
   const folder = temporaryFolder()
   const model = new Model({ folder })
-  const older = model.add(olderPackage('compact', OLDEST_SHARING_VERSION))
+  const older = model.add()
   await vi.waitUntil(() => older.isReady, { timeout: TIMEOUT_MS })
   for (let n = 1; n < (IS_FULL ? PROCESSES : 3); n++) model.add()
   await model.run(3, IS_FULL ? FULL_MS : 2000, (round) => endOne(model, folder, round))
@@ -60,7 +59,7 @@ test('8 clients, one of an older version, lose connections within messages, and 
     else expect(await finish(serving)).toMatchObject({ code: 0 })
     expect((await serving.ended).stderr).toBe('')
   }
-  model.add(olderPackage('compact'))
+  model.add()
   for (let n = 1; n < PROCESSES; n++) model.add()
   await model.run(4, IS_FULL ? FULL_MS : 5000, async (round) => {
     for (const { left } of proxy.passages) {

@@ -91,7 +91,8 @@ describe.each(PERMISSIONS)('a token for %s', (has) => {
     for (const { name, needed } of ROWS) {
       const answer = await client.call(name, null)
       const error = answer?.kind === KIND.error ? (answer.value as ErrorData) : undefined
-      const refusal = error?.code === 'ERR_FORBIDDEN' ? error.needed : error?.isUnknownCall
+      const refusal = error?.code === 'ERR_FORBIDDEN' ? error.needed : undefined
+      expect(error?.message ?? '').not.toContain('call is not known')
       const due = lacks(has, needed) ? needed : undefined
       expect([name, answer !== undefined, refusal]).toEqual([name, true, due])
     }
@@ -143,7 +144,7 @@ test('a dry run deletes nothing, whatever its caller sends along', async () => {
   await client.handshake()
   const spec = new Uint8Array(streamSpec(PLACED.entity, {}, undefined))
   const removal = { spec, members: null, append: new Uint8Array(0), id: new Uint8Array(16) }
-  expect(await client.call('wouldForget', removal)).toMatchObject({ value: { events: 1 } })
+  expect(await client.call('deleteDryRun', removal)).toMatchObject({ value: { events: 1 } })
   expect(await store.all().count()).toBe(1)
 })
 

@@ -1,5 +1,5 @@
 // Other processes of a store, which are killed when the test ends.
-import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { expect } from 'vitest'
@@ -81,34 +81,6 @@ export function writerOf(folder: string): number | undefined {
   } catch {
     return undefined
   }
-}
-
-/** Copies the built package, as one of an older RPC version whose writer lacks a call. Gives the URL to import. */
-export function olderPackage(lacks: string, version = 0): string {
-  const folder = temporaryFolder()
-  for (const name of ['package.json', 'binding.mjs', 'dist/src', 'dist/chunks']) {
-    const filter = (path: string): boolean => !/\.(d\.ts|map)$/.test(path)
-    cpSync(join(root, name), join(folder, name), { recursive: true, filter })
-  }
-  const addons = readdirSync(root).filter((name) => name.endsWith('.node'))
-  // On Windows, only links to folders need no privilege.
-  for (const name of ['node_modules', 'console'])
-    symlinkSync(join(root, name), join(folder, name), 'junction')
-  const place = process.platform === 'win32' ? cpSync : symlinkSync
-  for (const name of addons) place(join(root, name), join(folder, name))
-  const paths = ['dist/src/rpc', 'dist/chunks'].flatMap((part) =>
-    readdirSync(join(folder, part)).map((name) => join(folder, part, name)),
-  )
-  const change = (from: RegExp, to: string): void => {
-    const found = paths.filter((path) => from.test(readFileSync(path, 'utf8')))
-    // One is the module, and one the chunk that the threads load.
-    expect(found, String(from)).toHaveLength(2)
-    for (const path of found) writeFileSync(path, readFileSync(path, 'utf8').replace(from, to))
-  }
-  change(/(?<=\.\.\.handshakeRequest,\s+version: )\w+/, `${version}`)
-  change(/(?<=Math\.min\(handshakeRequest\.version, )\w+/, `${version}`)
-  change(/\bcalls\.get\(name\)/, `calls.get(name === '${lacks}' ? '' : name)`)
-  return pathToFileURL(join(folder, 'dist/src/store.js')).href
 }
 
 /** Stops a program, as a breakpoint does. Resolves when all its threads stand still, where that can be seen. */

@@ -2,15 +2,16 @@
 import { once } from 'node:events'
 import { onTestFinished } from 'vitest'
 import { WebSocket } from 'ws'
+import { PROTOCOL } from '../../src/native/layouts.js'
 import type { HandshakeResponse } from '../../src/rpc/handshake.js'
-import { decode, encode, KIND, type Message, Splitter, VERSION } from '../../src/rpc/messages.js'
+import { decode, encode, KIND, type Message, Splitter } from '../../src/rpc/messages.js'
 
 export interface RawClient {
   readonly socket: WebSocket
   readonly closed: Promise<unknown>
   /** Gives the first message about a call, which may be a question; undefined if the connection ends before. */
   call(name: string, given: unknown, header?: object): Promise<Message | undefined>
-  handshake(version?: number): Promise<HandshakeResponse>
+  handshake(): Promise<HandshakeResponse>
 }
 
 export async function rawClient(url: string, token: string): Promise<RawClient> {
@@ -38,7 +39,7 @@ export async function rawClient(url: string, token: string): Promise<RawClient> 
     socket.send(encode(KIND.call, id, [name, given, header]))
     return Promise.race([answer, closed])
   }
-  const handshake: RawClient['handshake'] = async (version = VERSION) =>
-    (await call('hello', { version }))?.value as HandshakeResponse
+  const handshake: RawClient['handshake'] = async () =>
+    (await call('hello', { version: PROTOCOL }))?.value as HandshakeResponse
   return { socket, closed, call, handshake }
 }

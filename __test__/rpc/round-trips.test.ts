@@ -276,9 +276,9 @@ test("a tenant cannot find the store's deletion epoch by offering states", async
   const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
   const raw = await rawClient(url, signed({ tetralog: { right: 'read', entity: 'acme/*' } }))
   await raw.handshake()
-  const guesses = [0, 1, 2].map((forgettings) => ({
+  const guesses = [0, 1, 2].map((deletionEpoch) => ({
     key: ORDER,
-    states: [{ key: 'any', recent: { version: 0, forgettings }, mayBeSaved: false }],
+    states: [{ key: 'any', recent: { version: 0, deletionEpoch }, mayBeSaved: false }],
   }))
   const outdated = [[null], ...Array(3).fill(expect.anything()), null]
   expect((await raw.call('histories', guesses))?.value).toEqual([

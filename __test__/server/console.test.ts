@@ -463,11 +463,20 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     ])
   })
 
-  test('failing workers come first, a row stays expanded, and an older server is understood', {
+  test('failing workers come first, and a row stays expanded', {
     tags: 'slow',
   }, async () => {
     const { page, open } = await visit({ context: { viewport: { width: 320, height: 640 } } })
-    const old = { name: 'old', position: 0, lag: 1, missed: 0, unfinished: 0, parked: 0 }
+    const old = {
+      name: 'old',
+      position: 0,
+      lag: 1,
+      missed: 0,
+      unfinished: 0,
+      parked: 0,
+      scheduled: 0,
+      workers: [],
+    }
     const host = 'h'.repeat(60)
     const workers = down(49, 0).map((pid) => ({ host, pid, failing: pid === 30 }))
     const timers = { due: {}, scheduled: 1, nextDueAt: '2020-01-01T00:00:00.000Z' }

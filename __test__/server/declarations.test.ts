@@ -1,13 +1,10 @@
 // A declaration of personal data reaches the processes that are already running, whatever their release.
-import { execFile, execFileSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
-import { promisify } from 'node:util'
 import sqlite from 'node-sqlite3-wasm'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
-import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { projectInto } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -464,38 +461,4 @@ test("a condition is refused if the server's schema stores another value", {
   })
   expect(await response.text()).toMatch(/changed by its schema/)
   await client.append(events, { unless: { match: { ...match, payload: { email: 'a@' } } } })
-})
-
-describe.runIf(isBuilt('df73c5cd'))('beside 0.2.0', { tags: 'releases' }, () => {
-  const entry = pathToFileURL(join(folderOf('df73c5cd'), 'dist/index.js'))
-  const inOlder = async (code: string) =>
-    (await promisify(execFile)(process.execPath, program(entry, code))).stdout
-
-  test('its clients are refused plaintext, and may append envelopes', async () => {
-    const { store, vault } = await declaringStore()
-    const [{ url }, vaultServer] = [await served({ store }), await served({ store: vault })]
-    const output = await inOlder(`
-      const encryption = { keys: '${keys}', vault: await Store.connect('${vaultServer.url}'), personal: ${JSON.stringify(personal)} }
-      for (const options of [{}, { encryption }]) {
-        const store = await Store.connect('${url}', options)
-        await store.append(${JSON.stringify(registered('a', 'ada'))}).catch(({ message }) => console.log(message))
-      }
-      process.exit()`)
-    expect(output).toMatch(PLAINTEXT)
-    expect(await store.all().toArray()).toMatchObject([{ subject: 'a' }])
-  })
-
-  test('erase() finds the plaintext that it has written into the directory after the declaration', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
-    const { store, path, open } = await declaringStore()
-    await store.append(SHIPPED)
-    await store.close()
-    await inOlder(
-      `await (await Store.open(${JSON.stringify(path)})).append(${JSON.stringify(SHIPPED)})`,
-    )
-    expect(await (await open()).erase('t/a')).toMatchObject({
-      keys: 1,
-      readableEvents: [{ position: 1 }],
-    })
-  })
 })

@@ -136,7 +136,7 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   readGroup: [[[[2, theirStream.length]], theirStream], anything],
   next: [9, 'not open'],
   end: [1, undefined],
-  follow: [{ spec: following, position: -1, tellAt: 0, isUrgent: true }, anything],
+  follow: [{ spec: following, position: -1, notifyAt: 0, isUrgent: true }, anything],
   catchUp: [undefined, undefined],
   sync: [undefined, undefined],
   readBinding: [OTHER, undefined],

@@ -221,7 +221,7 @@ describe('deletions', () => {
     expect([await load(), apply.mock.calls.length]).toEqual([3, 3])
     expect([native.deletionEpoch, native.expiries]).toEqual([deletionEpoch, 0])
     const { status } = await (await rawClient(url, tokenFor(ACME))).handshake()
-    expect(status.forgettings).toBeGreaterThan(2 ** 32)
+    expect(status.deletionEpoch).toBeGreaterThan(2 ** 32)
     const { id } = await store.delete({ payload: { m: 0 } })
     expect(await load()).toBe(2)
     await store.undelete(id)

@@ -1,11 +1,5 @@
-// Where PostgreSQL keeps the checkpoint, what a reset may do, and the tables of the release df73c5cd.
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
-import { folderOf, isBuilt } from '../../scripts/build-release.mjs'
 import type { SqlFailure } from '../../src/sql/index.js'
 import { gate } from '../cluster/nodes.js'
 import { atEnd } from '../helpers/cleanup.js'
@@ -13,8 +7,6 @@ import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-se
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
-import { untilTestEnds } from '../server/documented.js'
-import { served } from '../server/servers.js'
 import { counting, countSql, countsOf, RESET } from './databases.js'
 
 const soon = (check: () => unknown) => vi.waitFor(check, { timeout: 60_000 })
@@ -151,50 +143,4 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     await starting
     expect(failures[0]).toMatchObject({ error: { code: '55P03' } })
   })
-
-  test.runIf(isBuilt('df73c5cd')).each(['public', 'north'])(
-    'tables of df73c5cd in the schema %s continue without a rebuild, beside that release and back in it',
-    { tags: 'releases' },
-    async (schema) => {
-      const { store, url } = await served()
-      const path = `${schema},public`
-      const old = pathToFileURL(join(folderOf('df73c5cd'), 'dist'))
-      async function startOld(reset: string) {
-        const program = `
-          import pg from 'pg'
-          import { Store } from '${old}/index.js'
-          import { projectInto } from '${old}/src/sql/index.js'
-          const store = await Store.connect('${url}')
-          await projectInto(store, new pg.Pool(${JSON.stringify(configOf('public'))}), { name: 'other', reset() {}, apply() {} })
-          await projectInto(store, new pg.Pool(${JSON.stringify(configOf(path))}), {
-            name: 'counts', reset: (sql) => sql.query("${reset}"), apply: (sql) => sql.query("${countSql('a')}"),
-          })
-          process.on('SIGTERM', () => store.close().then(() => process.exit()))
-          console.log('started')`
-        const child = untilTestEnds(
-          spawn(process.execPath, ['--input-type=module', '-e', program], {
-            stdio: ['ignore', 'pipe', 'inherit'],
-          }),
-        )
-        await once(child.stdout, 'data')
-        return child
-      }
-      const first = await startOld(RESET)
-      await store.append(eventsOf('a', 1))
-      await soon(async () => expect(await counts(schema)).toEqual({ a: 1 }))
-
-      await counting(store, poolOf(path), { name: 'added', reset() {}, apply() {} })
-      const projection = await counting(store, poolOf(path), { reset: expect.unreachable })
-      const append = async () => projection.upTo(await store.append(eventsOf('a', 1)))
-      await append()
-      first.kill()
-      await once(first, 'exit')
-      await append()
-      await startOld('SELECT 1 / 0')
-      await append()
-      await projection.close()
-      await store.append(eventsOf('a', 1))
-      await soon(async () => expect(await counts(schema)).toEqual({ a: 5 }))
-    },
-  )
 })

@@ -382,7 +382,7 @@ describe.each([
     const saved = {
       pages: [...queue.unsavedPages],
       record: encodeConsumer({ ...before, waiting: undefined }),
-      restsOn: -1,
+      dependsOn: -1,
     }
     await state.commit(valuesOf('mails', saved), [])
 

@@ -164,10 +164,10 @@ test.each(['model', 'snapshot'] as const)(
     await projection.upTo()
     await projection.close()
     const { state } = embeddedContextOf(store)
-    const restsOn = state.restsOn.bind(state)
-    const reading = vi.spyOn(state, 'restsOn').mockImplementationOnce(async (own, name) => {
+    const dependsOn = state.dependsOn.bind(state)
+    const reading = vi.spyOn(state, 'dependsOn').mockImplementationOnce(async (own, name) => {
       await state.set(kind, name, await state.get(kind, name), -1)
-      return restsOn(own, name)
+      return dependsOn(own, name)
     })
     await redactAndCompact(store)
     expect(reading).toHaveBeenCalledWith('snapshot', expect.stringContaining('addresses'))

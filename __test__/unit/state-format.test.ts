@@ -1,5 +1,5 @@
 // The bytes of saved states, and those of a Node.js whose format is newer than this one's.
-import { deserialize, serialize } from 'node:v8'
+import { serialize } from 'node:v8'
 import { expect, test } from 'vitest'
 import {
   decodeHead,
@@ -11,7 +11,7 @@ import {
 } from '../../src/log/state/saved-states.js'
 import { canRead, joinSections, sectionsOf } from '../../src/log/state/state-format.js'
 
-const head = { name: 'sum', revision: 1, version: 4, savedAt: 5, forgettings: 1 }
+const head = { name: 'sum', revision: 1, version: 4, savedAt: 5, deletionEpoch: 1 }
 const saved = encodeState({ ...head, state: new Set([1]) })
 
 function ofNewerFormat(bytes: Uint8Array): Uint8Array {
@@ -20,10 +20,13 @@ function ofNewerFormat(bytes: Uint8Array): Uint8Array {
   return copy
 }
 
-test('earlier releases find the head and the state where they were', () => {
-  const end = 4 + Buffer.from(saved).readUInt32LE(0)
-  expect(deserialize(saved.subarray(4, end))).toMatchObject(head)
-  expect(deserialize(saved.subarray(end))).toEqual(new Set([1]))
+test('a head from before 0.5.0 keeps its deletion epoch, with and without a portable copy', () => {
+  const { deletionEpoch, ...rest } = head
+  const stored = { ...rest, forgettings: deletionEpoch }
+  const [nativeHead, length] = [serialize(stored), Buffer.alloc(4)]
+  length.writeUInt32LE(nativeHead.length)
+  expect(decodeHead(Buffer.concat([length, nativeHead, serialize(1)]))).toEqual(head)
+  expect(decodeHead(joinSections(nativeHead, JSON.stringify(stored), serialize(1)))).toEqual(head)
 })
 
 test('a state of a newer Node.js can be judged and renewed, and is left as that version wrote it', () => {
@@ -31,7 +34,7 @@ test('a state of a newer Node.js can be judged and renewed, and is left as that 
   const [nativeHead, state] = [ofNewerFormat(own.nativeHead), ofNewerFormat(own.state)]
   const newer = { ...head, runtime: 'Node.js 99.0.0' }
   const renewed = renewedState(joinSections(nativeHead, JSON.stringify(newer), state), newer, 2)
-  expect(decodeHead(renewed)).toEqual({ ...newer, forgettings: 2 })
+  expect(decodeHead(renewed)).toEqual({ ...newer, deletionEpoch: 2 })
   expect(decodeState(renewed)).toBeUndefined()
   expect(unreadableState(keyOfEntity('a', 'sum'), renewed).runtime).toBe('Node.js 99.0.0')
   expect(sectionsOf(renewed)).toMatchObject({

@@ -12,12 +12,7 @@ import { session } from '../session.js'
 
 /** @import { ConsumerInfo, Parked as ParkedEvent, WorkerInfo } from '../../src/types/consumers.js' */
 /** @typedef {Omit<ParkedEvent, 'parkedAt'> & { parkedAt: string }} Parked */
-/**
- * A server of an older release reports neither timers nor workers.
- * @typedef {Omit<ConsumerInfo, 'scheduled' | 'nextDueAt' | 'workers'> & {
- *   scheduled?: number, nextDueAt?: string, workers?: WorkerInfo[]
- * }} Consumer
- */
+/** @typedef {Omit<ConsumerInfo, 'nextDueAt'> & { nextDueAt?: string }} Consumer */
 /** @typedef {Consumer & { next: { text: string, isOverdue: boolean } | undefined, isExpanded: boolean }} Row */
 /** @typedef {(action: 'retry' | 'skip', name: string, key?: string) => Promise<void>} Act */
 
@@ -220,7 +215,7 @@ function nextOf({ nextDueAt, lag }) {
  * @param {(name: string) => void} toggle
  */
 function detailsOf(consumer, colspan, toggle) {
-  const { name, filters, due, problem, workers = [], isExpanded } = consumer
+  const { name, filters, due, problem, workers, isExpanded } = consumer
   const filter = filterLines(filters).map(visible)
   const whole = filter.join('\n')
   const start = filter.slice(0, SHOWN_FILTER_LINES).join('\n')
@@ -247,7 +242,7 @@ function detailsOf(consumer, colspan, toggle) {
 }
 
 /** @param {Row} consumer */
-function timersOf({ scheduled = 0, nextDueAt, next }) {
+function timersOf({ scheduled, nextDueAt, next }) {
   if (nextDueAt === undefined || next === undefined) return 'none scheduled'
   return [
     `${number(scheduled)} scheduled, next due `,
@@ -259,7 +254,7 @@ function timersOf({ scheduled = 0, nextDueAt, next }) {
 
 /**
  * Lists the failing workers first, so that they are among those that are always shown.
- * @param {WorkerInfo[]} workers
+ * @param {readonly WorkerInfo[]} workers
  * @param {boolean} isExpanded
  */
 function workersOf(workers, isExpanded) {

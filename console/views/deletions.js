@@ -45,9 +45,8 @@ function eventsOf({ events, entities, firstPosition, lastPosition }) {
 }
 
 /** @param {Deletion} deletion */
-function partsOf({ kind, members = [], tags, firstPosition }) {
-  // Without a position, the row is from an older writer, which does not report the redacted parts either.
-  if (kind !== 'redact' || firstPosition === undefined) return undefined
+function partsOf({ kind, members = [], tags }) {
+  if (kind !== 'redact') return undefined
   const parts = members.map((name) => `“${visible(name)}”`)
   if (tags !== undefined) parts.push(tags === 'all' ? 'all tags' : counted(tags, 'tag'))
   return parts.join(', ') || 'the whole payload and metadata'

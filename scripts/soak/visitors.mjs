@@ -5,7 +5,8 @@ import { WebSocket } from 'ws'
 import { between, count, fault, importBuilt, loadEnded, pause } from './run.mjs'
 
 const { Store } = await importBuilt('index.js')
-const { encode, KIND, VERSION } = await importBuilt('src/rpc/messages.js')
+const { PROTOCOL } = await importBuilt('src/native/layouts.js')
+const { encode, KIND } = await importBuilt('src/rpc/messages.js')
 
 const VISIT_EVERY_MS = 2000
 /** The longest stay, which is longer than the server's timeout. */
@@ -46,7 +47,7 @@ const VISITORS = {
     ),
   'half a message of RPC': (url) => {
     const socket = new WebSocket(`ws://${url.host}/link`, 'tetralog.1').on('error', ignore)
-    socket.once('open', () => socket.send(encode(KIND.call, 0, ['hello', { version: VERSION }])))
+    socket.once('open', () => socket.send(encode(KIND.call, 0, ['hello', { version: PROTOCOL }])))
     socket.once('message', () => {
       socket.send(encode(KIND.call, 1, ['append', new Uint8Array(200_000)]).subarray(0, 100_000))
       socket.pause()

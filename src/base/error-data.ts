@@ -1,6 +1,6 @@
 // Converts errors to and from the plain data that RPC sends, and defines the errors of RPC itself.
 import { messageOf } from './describe.js'
-import { CodedError, type ErrorFields, explainOlderWriter, fromNative, hasCode } from './errors.js'
+import { CodedError, type ErrorFields, fromNative, hasCode } from './errors.js'
 
 export interface ErrorData extends ErrorFields {
   readonly [field: string]: unknown
@@ -20,7 +20,7 @@ export function toData(thrown: unknown): ErrorData {
 }
 
 export function fromData(error: ErrorData): Error {
-  const { code, message, written, retryable, ...details } = explainOlderWriter(error)
+  const { code, message, written, retryable, ...details } = error
   return new CodedError({ code, message, written, retryable }, details)
 }
 
@@ -41,14 +41,15 @@ export function otherStore(path: string, problem: string): ErrorData {
   return { code: 'ERR_FORMAT', message: `${path}: ${problem}.`, path }
 }
 
-/** The writer runs an older version, which lacks this call. */
-export function unknownCall(name: string): ErrorData {
-  const message = `The process that writes the store runs an older version, without the call '${name}': upgrade it.`
-  return { code: 'ERR_FORMAT', message, path: '', isUnknownCall: true }
+/**
+ * The two sides of a connection have different protocols. Either side may detect that, and the message is for the one
+ * that has connected.
+ */
+export function otherRelease(ofClient: number, ofServer: number): ErrorData {
+  const age = ofClient < ofServer ? 'an older' : 'a newer'
+  const message = `This process runs ${age} release of Tetralog than the one that serves or writes the store (protocol ${ofClient}, not ${ofServer}). Stop every process of the store, and start them all with the newer release.`
+  return { code: 'ERR_FORMAT', message, path: '' }
 }
-
-export const isUnknownCall = (error: unknown): boolean =>
-  (error as { readonly isUnknownCall?: boolean }).isUnknownCall === true
 
 /** The client reconnected during a call, with a token that covers different events. */
 export function limitsChanged(): ErrorData {
@@ -57,14 +58,12 @@ export function limitsChanged(): ErrorData {
   return { code: 'ERR_FORBIDDEN', message, needed: 'read' }
 }
 
-const REPLACED = "The server's log no longer has the event that this client saw"
-
 /** Whether a call was cut short because its server was restored. That says nothing about the caller's own checkpoint. */
 export const isLogReplaced = (error: unknown): boolean =>
-  hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && messageOf(error).startsWith(REPLACED)
+  hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && (error as ErrorData).isLogReplaced === true
 
 /** The server's log no longer has the last event that the client saw. */
 export function diverged(position: number): ErrorData {
-  const message = `${REPLACED} at position ${position}, or a deletion that it saw: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
-  return { code: 'ERR_CHECKPOINT_DIVERGED', message, position }
+  const message = `The server's log no longer has the event that this client saw at position ${position}, or a deletion that it saw: it was restored from a backup, or lost events that were not synced. Further calls use the log as it is now.`
+  return { code: 'ERR_CHECKPOINT_DIVERGED', message, position, isLogReplaced: true }
 }

@@ -320,6 +320,14 @@ export function isOutdatedDecision(error: unknown): boolean {
   return (error as { code?: unknown } | undefined)?.code === 'ERR_OUTDATED'
 }
 
+/**
+ * Whether the engine refused an append, because it was flagged so or its guard does not hold. Programs never see this
+ * error.
+ */
+export function isRefused(error: unknown): boolean {
+  return (error as { code?: unknown } | undefined)?.code === 'ERR_REFUSED'
+}
+
 export function isStateLost(error: unknown): boolean {
   return hasCode(error, 'ERR_STATE_LOST')
 }
@@ -432,32 +440,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
   Repair: 'Store.repair() writes it again from the segments',
 }
 
-/** Matches how older releases reject globs and `id`, both in a packed filter and in the filter of a rule or projection. */
-const UNKNOWN_FILTER =
-  /^(?:filter is cut off or malformed|(?:rule\.match|over)\[\d+\]\S*\.(?:(?:glob|id) is not known|fact\[\d+\] must be a string, not an object))/
-
-/**
- * If an older writer rejected an argument that is valid in this version, advises upgrading it. Other errors are
- * unchanged.
- */
-export function explainOlderWriter(error: NativeDetails): NativeDetails {
-  if (error.code !== 'ERR_INVALID_ARGUMENT') return error
-  const feature = missingFeatureIn(error.message)
-  if (feature === undefined) return error
-  const message = `The process that writes the store runs an older version, without ${feature}: upgrade it.`
-  return { code: 'ERR_FORMAT', message, written: error.written, path: '' }
-}
-
-function missingFeatureIn(refusal: string): string | undefined {
-  if (UNKNOWN_FILTER.test(refusal)) return 'globs and ids in filters'
-  // Everything else about a filter's members is validated before it is packed, so only a long number can cause this.
-  return refusal.includes('is not an object of members with values to match')
-    ? 'long numbers in filters'
-    : undefined
-}
-
 function fromDetails(native: NativeDetails): TetralogError {
-  const { code, message, written, retryable, remedy, ...fields } = explainOlderWriter(native)
+  const { code, message, written, retryable, remedy, ...fields } = native
   const optional = OPTIONAL_FIELDS[code]
   if (optional !== undefined) fields[optional] ??= undefined
   if (Array.isArray(fields.damage)) fields.damage = fields.damage.map(toDamage)

@@ -27,7 +27,7 @@ export type Steps<Result = void> = Generator<unknown, Result, unknown>
 
 export interface StoredTargetState {
   readonly state: TargetState
-  /** The digest of the match that may move the checkpoint. Earlier releases do not record theirs. */
+  /** The digest of the match that may move the checkpoint. Version 0.2.0 did not record it. */
   readonly match: string | undefined
   readonly hasOtherSchema: boolean
 }

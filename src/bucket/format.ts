@@ -7,7 +7,8 @@ import { bucketError } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import { isKeyIn } from './keys.js'
 
-export const FORMAT = 1
+/** The format that is written. All earlier ones are read too. */
+export const FORMAT = 2
 export const MAX_PEAKS = 8
 /** Room for hundreds of thousands of segments. */
 export const MAX_MANIFEST_BYTES = 256 * 1024 * 1024
@@ -256,7 +257,7 @@ function decodeJson<T>(bytes: Buffer, where: string, isValid: Check): T {
     const message = `The object ${where} has format ${format}, and this version reads format ${FORMAT}: use a newer version.`
     throw fromData({ code: 'ERR_FORMAT', message, path: where })
   }
-  if (format !== FORMAT || !isValid(value)) throw damaged(where)
+  if ((format !== 1 && format !== FORMAT) || !isValid(value)) throw damaged(where)
   return value as T
 }
 

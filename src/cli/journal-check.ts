@@ -118,7 +118,7 @@ export function check(call: CheckCall, names: readonly string[]): Promise<number
       if (fault !== undefined)
         await terminal.text(`${fault.kind === 'newer' ? 'unread' : 'damaged'}: ${fault.message}`)
       for (const copy of copies) {
-        const status = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.forgettings > 0 ? ` and ${counted(copy.forgettings, 'deletion', 'deletions')}` : ''}`
+        const status = `${copy.running ? 'runs' : 'is'} at entry ${copy.item}, with ${counted(copy.events, 'event', 'events')}${copy.tombstones > 0 ? ` and ${counted(copy.tombstones, 'deletion', 'deletions')}` : ''}`
         const mark =
           copy === furthest && copies.length > 1
             ? `. No ${copies.every(isIntact) ? '' : 'better '}copy is further ahead`
@@ -134,12 +134,12 @@ export function check(call: CheckCall, names: readonly string[]): Promise<number
       }
     } else {
       const rows = copies.map(
-        ({ name, running, item, events, forgettings, verdict, damage, hasLosses }) => ({
+        ({ name, running, item, events, tombstones, verdict, damage, hasLosses }) => ({
           name,
           running,
           item,
           events,
-          deletions: forgettings,
+          deletions: tombstones,
           verdict,
           damage,
           ...(hasLosses && { hasLosses }),
@@ -174,7 +174,7 @@ function readCopy(call: CheckCall, name: string): Promise<CopyStatus> {
     }
     const [item, events] = [Math.max(appliedIndex.n, node?.item ?? 0), (await store.head()) + 1]
     const { native } = contextOf(store, 'stats').session
-    const extent = { events, forgettings: native.deletionEpoch + native.expiries }
+    const extent = { events, tombstones: native.deletionEpoch + native.expiries }
     const health = {
       running: node !== undefined,
       isBackup: !isServerUrl(name) && !existsSync(join(name, NODE_FILE)),
@@ -205,7 +205,7 @@ function furthestOf(copies: readonly Assessment[]): Assessment | undefined {
   return own.sort(
     (one, other) =>
       other.events - one.events ||
-      other.forgettings - one.forgettings ||
+      other.tombstones - one.tombstones ||
       Number(isIntact(other)) - Number(isIntact(one)) ||
       other.item - one.item,
   )[0]

@@ -117,7 +117,7 @@ async function pemIn(file: string, option: keyof TlsSettings): Promise<string> {
 /** Returns the message for an error of a connection, with advice that names the command's flags. */
 export function explainServerError(call: ServerCall, error: TetralogError): string {
   const url = call.args[0] as string
-  if (isAboutCertificate(error.message)) return withTlsFlags(error.message)
+  if (isAboutCertificate(error)) return withTlsFlags(error.message)
   if (error.code === 'ERR_FORBIDDEN') {
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`

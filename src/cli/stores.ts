@@ -169,7 +169,7 @@ async function explainOpenError(directory: string, error: unknown): Promise<stri
       const found = await readDiscoveryFile(directory).catch(() => undefined)
       const reason =
         found === undefined
-          ? 'takes no commands: it has an older release of Tetralog, repairs the store, or is still starting. Try again later, or stop it first'
+          ? 'takes no commands: it repairs the store, or is still starting. Try again later, or stop it first'
           : 'does not answer: it is stopped, busy, or in another container. Try again later, or run the command in its container'
       return `${directory} is open for writing in ${holder}, which ${reason}`
     }

@@ -29,7 +29,7 @@ const PAUSE_MS = 100
 
 /** The engine's description of its log. */
 export interface LogDescription
-  extends Pick<BootstrapEntry, 'events' | 'forgettings' | 'recordedUs'> {
+  extends Pick<BootstrapEntry, 'events' | 'tombstones' | 'recordedUs'> {
   readonly isMarked: boolean
   /** Number of events that repairs have replaced by stubs. */
   readonly stubs: number
@@ -116,7 +116,7 @@ const startedLater = (events: number): string =>
  * starts it with a new store.
  */
 export async function originOf(context: KeyedJournal): Promise<NativeOrigin> {
-  const empty = { events: 0, forgettings: 0, recordedUs: dateNow() * 1000, isEmpty: true }
+  const empty = { events: 0, tombstones: 0, recordedUs: dateNow() * 1000, isEmpty: true }
   const { beginning } =
     (await readFirstEntry(context)) ??
     (await putFirstEntry(context, randomId(), { ...empty, store: randomUUID() }))
@@ -135,7 +135,7 @@ export async function findAppliedIndex(context: NodeContext): Promise<AppliedInd
   const log = await describeLog(native)
   const first = await readFirstEntry(context)
   const { beginning, author, appliedIndex } = first ?? (await begin(context, log, undefined))
-  const isSame = beginning.events === log.events && beginning.forgettings === log.forgettings
+  const isSame = beginning.events === log.events && beginning.tombstones === log.tombstones
   // This node has just started the journal, or was interrupted while it did. Once the journal has more entries, the node
   // has had an applied index, and may have lost its values together with it.
   const isStarting =
@@ -159,7 +159,7 @@ export async function findAppliedIndex(context: NodeContext): Promise<AppliedInd
   }
   await native.begin(
     beginning.events,
-    beginning.forgettings,
+    beginning.tombstones,
     stringifyJson(appliedIndex),
     beginning.isEmpty,
   )
@@ -183,7 +183,7 @@ export async function startNewJournal(
       `is not empty. ${nameOf(journal)} was left unchanged: choose a name that was never used for the new one`,
     )
   }
-  await native.begin(log.events, log.forgettings, stringifyJson(first.appliedIndex), false)
+  await native.begin(log.events, log.tombstones, stringifyJson(first.appliedIndex), false)
   return first.appliedIndex
 }
 
@@ -192,14 +192,14 @@ async function begin(
   log: LogDescription,
   from: string | undefined,
 ): Promise<FirstEntry> {
-  const { events, forgettings, recordedUs } = log
+  const { events, tombstones, recordedUs } = log
   const isEmpty = events === 0 && !existsSync(join(directory, 'state'))
   // Mark the store as a node before the put, because from then on other nodes rely on its log as it is.
   await native.mark(true)
   return putFirstEntry({ journal, keys }, id, {
     store,
     events,
-    forgettings,
+    tombstones,
     recordedUs,
     isEmpty,
     from,
@@ -227,17 +227,17 @@ export async function restoredAppliedIndex(
       journal,
       `belongs to the store ${beginning.store}, and this node has the store ${store}`,
     )
-  const { events, forgettings } = await describeLog(native)
+  const { events, tombstones } = await describeLog(native)
   if (
     beginning.from !== current.chain ||
     beginning.events !== events ||
-    beginning.forgettings !== forgettings
+    beginning.tombstones !== tombstones
   ) {
     throw foreignJournal(
       journal,
       `was restored from a copy with ${beginning.events} ${beginning.events === 1 ? 'event' : 'events'}, whose state differs from this one with ${events}`,
     )
   }
-  await native.begin(events, forgettings, stringifyJson(appliedIndex), false)
+  await native.begin(events, tombstones, stringifyJson(appliedIndex), false)
   return appliedIndex
 }

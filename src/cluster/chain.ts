@@ -43,8 +43,8 @@ export interface Change extends Pick<Item, 'author' | 'hasAppends' | 'expires'> 
 export interface BootstrapEntry {
   readonly store: string
   readonly events: number
-  /** The deletion epoch. */
-  readonly forgettings: number
+  /** The number of deletions, redactions, undeletions and expiries. */
+  readonly tombstones: number
   /** No later event is recorded before this time, in microseconds since 1970. */
   readonly recordedUs: number
   /** Whether the store had neither events nor values, so that an empty node can rebuild it from the journal alone. */
@@ -109,9 +109,12 @@ export function bootstrapEntryOf(
   if (isMacFault(item)) throw refusedFirst(journal, 1, item)
   try {
     if (item === 'damaged' || item.kind !== 'beginning') throw new Error('no beginning')
-    const beginning = parseJson(Buffer.from(item.body).toString()) as BootstrapEntry
+    // Up to 0.4.0, `tombstones` was called `forgettings`.
+    const { forgettings, ...stored } = parseJson(Buffer.from(item.body).toString()) as {
+      readonly forgettings?: number
+    }
     return {
-      beginning,
+      beginning: { tombstones: forgettings, ...stored } as BootstrapEntry,
       author: item.author,
       appliedIndex: { journal: item.journal, n: 1, hash, chain: hash },
     }

@@ -16,7 +16,6 @@ import type { DeletionContext } from '../features/deletion/context.js'
 import { DECLARATION, type DeclaringContext } from '../features/encryption/declaration-record.js'
 import { UNDELETING } from '../features/encryption/undeletions.js'
 import type { NodeSettings } from '../log/node-settings.js'
-import { newCorrection } from '../log/state/corrections.js'
 import type { ClusterStats } from '../types/index.js'
 import type { NodeContext } from './bootstrap.js'
 import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
@@ -70,7 +69,6 @@ export class Cluster {
   readonly #ticker: NodeJS.Timeout
   readonly #maintenance: Task
   readonly #compaction: Task
-  readonly #correction: Task
   #reporting: Promise<void> | undefined
   #reportedAt = Number.NEGATIVE_INFINITY
   #pruneAt = now() + PRUNE_MS.first
@@ -90,11 +88,6 @@ export class Cluster {
       context,
       'remove from its files what another node has compacted',
       () => this.#compact(),
-    )
-    this.#correction = onDemandTask(
-      context,
-      'announce a snapshot that an older node has changed',
-      () => state.commit([newCorrection()], []),
     )
     this.#journal = nodeContext.journal
     this.#changes = new ClusterChanges(context.path as string)
@@ -178,11 +171,6 @@ export class Cluster {
       else if (name === UNDELETING) this.#context.declaration.undeletions.recoverLater()
       else if (name === FINAL) this.#compaction.wake()
     }
-    // A node of 0.2.0 does not record its corrections, so the newer ones do that for it.
-    if (values.some(([kind]) => kind === 'snapshot') && !this.members.allRecordCorrections) {
-      this.#context.recentStates.clear()
-      this.#correction.wake()
-    }
   }
 
   /** Writes this node's report. Concurrent calls share one write. */
@@ -238,7 +226,6 @@ export class Cluster {
       () => {
         this.#compaction.wake()
         this.#maintenance.wake()
-        if (this.#correction.status !== undefined) this.#correction.wake()
       },
       () => {},
     )
@@ -319,7 +306,6 @@ export class Cluster {
     clearInterval(this.#ticker)
     this.#maintenance.stop()
     this.#compaction.stop()
-    this.#correction.stop()
     if (this.node.failure !== undefined) return
     await within(
       LAST_REPORT_MS,

@@ -25,7 +25,9 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 export function unavailable(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'the call failed').replace(/\.$/, '')
-  return journalError('away', `${nameOf(journal)} is unavailable: ${why}. ${RETRY}`)
+  const outage = `${nameOf(journal)} is unavailable: ${why}.`
+  const error = journalError('away', `${outage} ${RETRY}`)
+  return Object.defineProperty(error, 'outage', { value: outage })
 }
 
 /** The node can reach the journal, but loses every race for the next entry. */
@@ -38,7 +40,8 @@ export function tooSlow(journal: Journal, timeoutMs: number): JournalError {
 
 /** Replaces the advice in an `unavailable()` error, for a caller that has no open store to keep reading from. */
 export function withAdvice(error: unknown, advice: string): JournalError {
-  return journalError('away', (error as Error).message.replace(RETRY, advice))
+  const { outage, message } = error as Error & { readonly outage?: string }
+  return journalError('away', outage === undefined ? message : `${outage} ${advice}`)
 }
 
 /** A request needs newer data than this node has, and the node cannot catch up. */
@@ -111,6 +114,15 @@ export function newer(journal: Journal, item: number): JournalError {
     'newer',
     `${nameOf(journal)} has entry ${item} in a format that this version cannot read: upgrade this node.`,
     item,
+  )
+}
+
+/** A node of an earlier release may be running. It is certain to have stopped if it reports no more for `quietMs`. */
+export function olderNode(journal: Journal, host: string, quietMs: number): Error {
+  const message = `${nameOf(journal)} has a node on ${host} that runs an older release of Tetralog. Stop every node, and then start them all with the newer release. If that node has just been killed, try again in ${Math.ceil(quietMs / 1000)} seconds.`
+  return new CodedError(
+    { code: 'ERR_FORMAT', message },
+    { path: journal.label ?? '' },
   )
 }
 

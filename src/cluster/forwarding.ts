@@ -43,7 +43,6 @@ export class Forwarding {
     let outcomes: Uint8Array = NOTHING
     try {
       const rpc = await this.#peers.connect(url)
-      if (!rpc.status.takesGuards) throw new Error('its release would refuse all commands')
       const call = rpc.call(FORWARD, { to, journal, submission: this.#native.lend() })
       const answer = await within(REPLY_MS, call, undefined)
       if (answer === undefined) throw new Error('no reply')

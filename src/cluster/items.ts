@@ -2,14 +2,22 @@
 // changes or a part of one. docs/format.md specifies the layout.
 import { createHash } from 'node:crypto'
 import { fillRandom, randomBytes } from '../base/platform.js'
+import { PROTOCOL } from '../native/layouts.js'
 import { type ItemKeys, type MacFault, macFault, TRAILER_BYTES, writeTrailer } from './item-macs.js'
 
 const FORMAT = { plain: 1, withMac: 2 } as const
-/** The newest entry format that this version can read. */
-export const ITEM_FORMAT = FORMAT.withMac
 
 const MARK = Buffer.from('TETRAITM')
-const AT = { format: 8, kind: 12, flags: 13, part: 14, n: 16, journal: 24, author: 40 } as const
+const AT = {
+  format: 8,
+  protocol: 10,
+  kind: 12,
+  flags: 13,
+  part: 14,
+  n: 16,
+  journal: 24,
+  author: 40,
+} as const
 const [RANDOM_AT, CHAIN_AT, HEADER_BYTES] = [56, 72, 104]
 const KINDS = ['beginning', 'change', 'part'] as const
 const FLAGS = { hasAppends: 1, expires: 2 } as const
@@ -52,7 +60,8 @@ export function encodeItem(item: Item, keys: ItemKeys): Uint8Array {
   const [key] = keys
   const out = Buffer.allocUnsafe(overheadOf(keys) + item.body.length).fill(0, 0, HEADER_BYTES)
   MARK.copy(out)
-  out.writeUInt32LE(key === undefined ? FORMAT.plain : FORMAT.withMac, AT.format)
+  out.writeUInt16LE(key === undefined ? FORMAT.plain : FORMAT.withMac, AT.format)
+  out.writeUInt16LE(PROTOCOL, AT.protocol)
   out[AT.kind] = KINDS.indexOf(item.kind) + 1
   out[AT.flags] = (item.hasAppends ? FLAGS.hasAppends : 0) | (item.expires ? FLAGS.expires : 0)
   out.writeUInt16LE(item.part, AT.part)
@@ -76,8 +85,10 @@ export function decodeItem(
 ): Item | 'stray' | 'newer' | 'damaged' | MacFault {
   if (isStray(item)) return 'stray'
   const bytes = Buffer.from(item.buffer, item.byteOffset, item.length)
-  const format = bytes.length >= AT.kind ? bytes.readUInt32LE(AT.format) : 0
-  if (format > ITEM_FORMAT) return 'newer'
+  if (bytes.length < AT.kind) return 'damaged'
+  const format = bytes.readUInt16LE(AT.format)
+  // A node stops at the first entry of a later release, because it would not keep what that release records.
+  if (format > FORMAT.withMac || bytes.readUInt16LE(AT.protocol) > PROTOCOL) return 'newer'
   const end = bytes.length - (format === FORMAT.withMac ? TRAILER_BYTES : 0)
   const kind = KINDS[(bytes[AT.kind] ?? 0) - 1]
   if (end < HEADER_BYTES || kind === undefined) return 'damaged'

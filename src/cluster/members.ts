@@ -6,9 +6,10 @@ import { TIMEOUTS } from '../base/timeouts.js'
 import { isFirstWarningOf, warn } from '../base/warnings.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
+import { PROTOCOL } from '../native/layouts.js'
 import type { NodeInfo } from '../types/index.js'
 import type { AppliedIndex } from './chain.js'
-import { ITEM_FORMAT, randomId } from './items.js'
+import { randomId } from './items.js'
 
 export const REPORTS = 'report/'
 /** A clock counts as wrong if it differs from most others by more than this. */
@@ -24,12 +25,8 @@ export interface Report {
   /** The id of the journal that `item` refers to. */
   readonly journal: string
   readonly at: number
-  /** The newest entry format that the node can read. */
-  readonly format: number
-  /** Whether the node can read tombstones that redact tags. */
-  readonly redactsTags?: true
-  /** Whether the node tells the others when a program saves or deletes a snapshot. */
-  readonly recordsCorrections?: true
+  /** The node's `PROTOCOL`. Releases up to 0.4.0 did not report it. */
+  readonly protocol?: number
   readonly isClosed?: true | undefined
 }
 
@@ -87,9 +84,8 @@ export class Members {
     { journal, n: item }: Pick<AppliedIndex, 'journal' | 'n'>,
     isClosed?: true,
   ): Promise<void> {
-    const own = { run: this.run, host: hostname(), url: this.#url, format: ITEM_FORMAT }
-    const features = { redactsTags: true, recordsCorrections: true } as const
-    const report: Report = { ...own, ...features, item, journal, at: dateNow(), isClosed }
+    const own = { run: this.run, host: hostname(), url: this.#url, protocol: PROTOCOL }
+    const report: Report = { ...own, item, journal, at: dateNow(), isClosed }
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)
   }
 
@@ -100,10 +96,6 @@ export class Members {
 
   get reports(): ReadonlyMap<string, Report> {
     return new Map([...this.#members].map(([id, { report }]) => [id, report]))
-  }
-
-  get allRecordCorrections(): boolean {
-    return [...this.#members.values()].every(({ report }) => report.recordsCorrections)
   }
 
   urlOf(id: string): string | undefined {

@@ -66,12 +66,13 @@ export class Peers {
   }
 
   /** Warns once about a configuration mistake. A node that is merely down causes no warning. */
-  #warn(url: string, { code, message }: TetralogError): void {
+  #warn(url: string, error: TetralogError): void {
+    const { code, message } = error
     const isMistake =
       code === 'ERR_FORBIDDEN' ||
       code === 'ERR_FORMAT' ||
       code === 'ERR_INVALID_ARGUMENT' ||
-      isAboutCertificate(message)
+      isAboutCertificate(error)
     if (!isMistake || !isFirstWarningOf(this, 'link', url)) return
     warn('TETRALOG_NODE_LINK', `${this.#consequence(url)} ${message}`)
   }

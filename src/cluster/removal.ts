@@ -33,7 +33,7 @@ export async function removeNodeHere(
     )
   }
   const wasListed = node !== undefined
-  await effect.commit([{ kind: 'node', name, value: undefined, restsOn: -1 }], wasListed)
+  await effect.commit([{ kind: 'node', name, value: undefined, dependsOn: -1 }], wasListed)
   // The commit resolves before the member list is updated, so update it now.
   await members.changed(name, false)
   return wasListed

@@ -97,7 +97,7 @@ export class NodeRequests {
     const value = encodeRecord(record)
     const all = hasText(value) ? [erasure, ...tokens] : tokens
     try {
-      await this.#state.commit([{ kind: 'node', name, value, restsOn: -1 }], all)
+      await this.#state.commit([{ kind: 'node', name, value, dependsOn: -1 }], all)
       return true
     } catch (error) {
       if (isOutdatedDecision(error)) return false

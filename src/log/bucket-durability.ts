@@ -36,7 +36,7 @@ export const notOnNodes = (): Error =>
 export const withoutBucket = (): Error =>
   bucketError(
     'unconfigured',
-    "The durability 'bucket' needs a writer with a bucket, and with Tetralog 0.3.0 or newer: set the option bucket, or --bucket, in the process that writes the store.",
+    "The durability 'bucket' needs a writer with a bucket: set the option bucket, or --bucket, in the process that writes the store.",
   )
 
 export const deliveryDurability = (given: unknown): DeliveryDurability | undefined =>

@@ -31,7 +31,6 @@ export const CONFIRM: CallDeclaration<number | undefined, number> = {
   action: "The durability 'bucket'",
   right: 'append',
   lasts: 'long',
-  since: 6,
 }
 
 /** Resolves when the node has applied every entry that its journal had at the time of the call. */
@@ -56,17 +55,21 @@ export interface WriterReport {
   readonly isBoundToVault?: boolean
 }
 
-/**
- * Returns the statistics that only the writer has. With the argument `'problems'`, the writer also returns its report,
- * unless it runs a release without reports.
- */
+interface OfUploader {
+  readonly bucket?: Omit<BucketStats, 'coldBytes'> | undefined
+}
+
+/** Returns the statistics that only the writer has. */
 export const WRITER_STATS: CallDeclaration<
-  'problems' | undefined,
-  Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & {
-    readonly bucket?: Omit<BucketStats, 'coldBytes'>
-    readonly report?: WriterReport
-  }
-> = { name: 'unsettled', action: 'stats()', right: 'read' }
+  undefined,
+  Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & OfUploader
+> = { name: 'writerStats', action: 'stats()', right: 'read' }
+
+export const WRITER_PROBLEMS: CallDeclaration<undefined, WriterReport & OfUploader> = {
+  name: 'writerProblems',
+  action: 'problems()',
+  right: 'read',
+}
 
 /** Identifies an entry of a journal. */
 export interface EntryId {
@@ -103,4 +106,4 @@ export const LOCK: CallDeclaration<string, void, LockCall> = {
 }
 
 /** Like `LOCK`, but only if another caller holds the lock. Otherwise it returns without a callback. */
-export const JOIN_LOCK: typeof LOCK = { ...LOCK, name: 'joinLock', since: 3 }
+export const JOIN_LOCK: typeof LOCK = { ...LOCK, name: 'joinLock' }

@@ -16,26 +16,21 @@ export type MarkListener = (mark: string, isSet: boolean) => void
 const NONE: ReadonlySet<string> = new Set()
 
 export class Contention {
-  /**
-   * Returns the marks that a remote writer has reported. It returns undefined for an older server, which reports none,
-   * so that every command takes the lock.
-   */
-  ofWriter: () => ReadonlySet<string> | undefined = () => NONE
+  /** Returns the marks that a remote writer has reported. */
+  ofWriter: () => ReadonlySet<string> = () => NONE
   /** The reference count of each mark that is set locally. */
   readonly #own = new Map<string, number>()
   readonly #listeners = new Set<MarkListener>()
 
   has(key: string): boolean {
-    const ofWriter = this.ofWriter()
-    if (ofWriter === undefined) return true
     if (this.isIdle) return false
     const mark = markOf(key)
-    return this.#own.has(mark) || ofWriter.has(mark)
+    return this.#own.has(mark) || this.ofWriter().has(mark)
   }
 
   /** Whether no key is contended. */
   get isIdle(): boolean {
-    return this.ofWriter()?.size === 0 && this.#own.size === 0
+    return this.ofWriter().size === 0 && this.#own.size === 0
   }
 
   /** The marks that are set locally. */

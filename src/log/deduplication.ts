@@ -93,7 +93,7 @@ class Attempt implements Effect {
       writtenAt: dateNow(),
     } satisfies ClientRecord)
     const record = { kind: 'node', name: CLIENTS + client, value } as const
-    await this.#state.commit([...values, { ...record, restsOn: -1 }], fencingTokens)
+    await this.#state.commit([...values, { ...record, dependsOn: -1 }], fencingTokens)
     this.fencingTokens = [record]
   }
 }

@@ -20,7 +20,7 @@ export function metaOf({ state, order }: StoreContext): Meta {
       const bytes = value === undefined ? undefined : encode(value)
       const checked = wellFormed(name, 'name')
       return order.run(
-        () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, restsOn: -1 }),
+        () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, dependsOn: -1 }),
         { batch: 'meta' },
       )
     },

@@ -15,7 +15,7 @@ export const removalNote = (): NewValue => ({
   kind: 'node',
   name: DROPPED,
   value: randomBytes(16),
-  restsOn: -1,
+  dependsOn: -1,
 })
 
 /**

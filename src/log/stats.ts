@@ -19,17 +19,14 @@ export async function readStats(context: StoreContext): Promise<StoreStats> {
     ])
     const stats = parseJson(text) as StoreStats
     const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
-    // A server of an earlier release reports neither `diskBytes` nor `coldBytes`.
-    const { diskBytes = stats.bytes, coldBytes = 0 } = stats
     const { bucket: ofUploader, ...rest } = ofWriter ?? {}
     const uploads = uploadStatsOf(context, ofUploader)
-    const own = { diskBytes, coldBytes, pendingAppends: queue.size }
     return {
       ...stats,
       ...rest,
-      ...(uploads && { bucket: { ...uploads, coldBytes } }),
+      ...(uploads && { bucket: { ...uploads, coldBytes: stats.coldBytes } }),
       ...(cluster && { cluster }),
-      ...own,
+      pendingAppends: queue.size,
     }
   } catch (error) {
     throw fromNative(error)

@@ -1,5 +1,4 @@
 // Implements `upload()`, which waits until the bucket has everything that was written before.
-import { isUnknownCall } from '../base/error-data.js'
 import { bucketError } from '../base/errors.js'
 import { UPLOAD } from './calls.js'
 import { afterEarlierWrites } from './close.js'
@@ -13,7 +12,5 @@ export const unconfigured = (): Error =>
 
 export async function uploadStore(context: StoreContext): Promise<void> {
   await afterEarlierWrites(context)
-  await context.writer.call(UPLOAD, undefined).catch((error: unknown) => {
-    throw isUnknownCall(error) ? unconfigured() : error
-  })
+  await context.writer.call(UPLOAD, undefined)
 }

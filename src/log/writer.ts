@@ -19,7 +19,7 @@ export interface NewValue {
   readonly name: string
   readonly value: Uint8Array | undefined
   /** The position that the value depends on, or -1. */
-  readonly restsOn: number
+  readonly dependsOn: number
 }
 
 /**
@@ -91,8 +91,6 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   readonly action: string
   /** The permission that the call needs. */
   readonly right: Permission
-  /** The first version of the RPC protocol that has the call. Set only if callers have a fallback for older writers. */
-  readonly since?: number
   /**
    * A `long` call may have to wait for other work. A `long-lived` call lasts until it is stopped, and does not keep the
    * process alive.

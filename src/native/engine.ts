@@ -51,8 +51,6 @@ export interface Engine
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Returns the newest position as of this call, whereas `newest()` may be out of date. */
   askNewest?(): Promise<number>
-  /** True for a server of an earlier release, which cannot read a list of positions. */
-  readonly lacksPositionReads?: boolean
   /** Set over RPC, where the server holds the signing key. */
   readonly server?: {
     signHead(): Promise<string>

@@ -1,12 +1,12 @@
 // Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.
 
-/** The version of the RPC protocol in which a layout has changed last. */
-export const LAYOUTS_VERSION = 7
+/** The number of the protocol. The processes of a store work together only if they have the same one. */
+export const PROTOCOL = 8
 
 /**
- * The header of an append. A submission is appends one after another. The header is followed by expected versions
- * by entity (a text, a kind as u8, a version), by conditions (the position after which events count, a number of
- * filters, the filters), by the events, and perhaps by a retry header.
+ * The header of an append. A submission is appends one after another. After the header come a restriction and a
+ * guard, if it has them, expected versions by entity (a text, a kind as u8, a version), conditions (the position
+ * after which events count, a number of filters, the filters), the events, and perhaps a retry header.
  */
 export const APPEND = {
   /** Bytes of the whole append. */
@@ -16,7 +16,7 @@ export const APPEND = {
   durability: 8,
   /** A u8. */
   expectKind: 9,
-  /** A u16, whose upper byte is the next field. */
+  /** A u8. */
   flags: 10,
   /** A u8: the declaration of personal data that the sender has checked the events against, or 0. The engine ignores it. */
   declaration: 11,
@@ -25,7 +25,9 @@ export const APPEND = {
   /** Number of entities with an expected version. */
   expectCount: 24,
   conditionCount: 28,
-  bytes: 32,
+  /** Bytes of the restriction that a server has added for a limited token, or 0. */
+  restrictionLength: 32,
+  bytes: 36,
 } as const
 
 /** Flags of an append. */
@@ -36,28 +38,50 @@ export const APPEND_FLAG = {
   hasRetryHeader: 2,
   /** It was sent before. */
   repeated: 4,
-  /** It belongs to a command, and has a guard in place of expected versions by entity. */
+  /** It belongs to a command, and has a guard. */
   guarded: 8,
+  /**
+   * It must not be stored. It gets its earlier receipt if it is a duplicate, and otherwise `ERR_REFUSED`, which
+   * the sender of this flag replaces with its reason.
+   */
+  refused: 16,
+  /** Its caller has aborted it. The engine treats it as refused, and a client need not send it at all. */
+  withdrawn: 32,
 } as const
 
 /**
- * The guard of a command's append. Each field is the version of one entry by entity, with a name of one byte. Further
- * entries name the facts of the command's fold. Earlier releases therefore read a guard as a conflict.
+ * The guard of a command's append. Its first five fields are f64, and -1 if they are not to be checked. The facts of
+ * the command's fold follow, a text each.
  */
 export const GUARD = {
-  /** The expected version 2^53 - 2. Any other makes the append fail. */
-  marker: 6,
   /** The deletion epoch before the state was read. */
-  deletionEpoch: 20,
+  deletionEpoch: 0,
   /** The number of expiries before the state was read. */
-  expiries: 34,
+  expiries: 8,
   /** A random number by which a later append can depend on this one. */
-  token: 48,
+  token: 16,
   /** The token of an append that must have been accepted just before. */
-  follows: 62,
+  follows: 24,
   /** The last correction of a snapshot that a client knows of, if its state is a guess. Only servers read it. */
-  correction: 76,
-  bytes: 84,
+  correction: 32,
+  /** 0 if the state depends on all facts. */
+  factCount: 40,
+  bytes: 44,
+} as const
+
+/**
+ * The first byte of a restriction, which says which lists of patterns follow, in this order. The ids of a limited
+ * token's appends are derived from its restriction, so these bytes never change.
+ */
+export const RESTRICTION_HAS = {
+  entity: 1,
+  scope: 4,
+} as const
+
+/** The formats of a store, as its manifest numbers them. */
+export const STORE_FORMAT = {
+  /** The one that the engine writes. */
+  newest: 2,
 } as const
 
 /** Durabilities. */
@@ -76,11 +100,6 @@ export const EXPECT = {
   exists: 3,
   /** The only kind with a version. */
   version: 4,
-  /**
-   * Only as the first entry by entity. In place of a version it has the length and the bytes of a filter, to whose
-   * entities and scopes the append is limited. Earlier releases refuse it.
-   */
-  restriction: 5,
 } as const
 
 /**
@@ -111,6 +130,8 @@ export const EVENT = {
 export const EVENT_FLAG = {
   clockGiven: 1,
   idGiven: 2,
+  /** Refuses the whole append, like its flag of that name. The header of a large append may have been sent already. */
+  refused: 4,
 } as const
 
 /** Kinds of payloads. */
@@ -198,7 +219,7 @@ export const SPEC_KIND = {
   deletions: 4,
   /** A number of entities follows, and their names with a NUL between each two. */
   latest: 5,
-  /** Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes. */
+  /** Has no header. A restriction follows, and a whole read, which is limited by it. */
   restricted: 6,
   /** A number of positions follows, and each as an f64, in ascending order. */
   positions: 7,
@@ -224,8 +245,8 @@ export const COORDINATE = {
 } as const
 
 /**
- * The first byte of a filter, which says which fields follow, in this order. A list is a number and its items,
- * and a condition on JSON is a text.
+ * The u16 with which a filter begins. It says which fields follow, in this order. A list is a number and its items,
+ * and a condition on JSON is a text. Entities, facts and scopes are lists of patterns.
  */
 export const FILTER_HAS = {
   entity: 1,
@@ -236,6 +257,8 @@ export const FILTER_HAS = {
   allTags: 32,
   payload: 64,
   metadata: 128,
+  /** A list of ids, 16 bytes each. */
+  id: 256,
 } as const
 
 /** The first byte of a range of clocks, which says which bounds follow, each with its length. */
@@ -245,7 +268,7 @@ export const RANGE_HAS = {
   before: 4,
 } as const
 
-/** The first byte of a pattern. A text follows. */
+/** The first byte of a pattern. A text follows. Restrictions contain patterns, so these numbers never change. */
 export const PATTERN_KIND = {
   /** A star at the end of the text decides. */
   written: 0,
@@ -253,18 +276,6 @@ export const PATTERN_KIND = {
   prefix: 2,
   below: 3,
   glob: 4,
-  /**
-   * No pattern. A filter that begins with it as its only entity goes on with an extension, and then with the filter
-   * itself. Earlier releases refuse that.
-   */
-  extension: 255,
-} as const
-
-/** The first byte of a filter's extension, which says which lists follow, in this order. */
-export const EXTENSION_HAS = {
-  factPatterns: 1,
-  /** 16 bytes each. */
-  ids: 2,
 } as const
 
 /**

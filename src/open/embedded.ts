@@ -141,7 +141,6 @@ export function newContext(
     decisionLocks: new DecisionLocks(),
     contention: new Contention(),
     recentStates: new RecentStates(),
-    takesGuards: () => true,
     shutdown,
     order: new CallOrder(session, queue, shutdown),
     ownProjections: new Set<OwnProjection>(),

@@ -115,12 +115,14 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(logCalls.NOTE_BACKUP, (context, appliedIndex) =>
     clusterOf(context).noteBackup(appliedIndex),
   ),
-  handle(logCalls.WRITER_STATS, async (context, wanted) => {
-    const { addon, bucket } = context
-    const report = wanted === 'problems' ? { report: await writerReport(context) } : undefined
+  handle(logCalls.WRITER_STATS, async ({ addon, bucket }) => {
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
-    return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }), ...report }
+    return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
+  handle(logCalls.WRITER_PROBLEMS, async (context) => ({
+    ...(await writerReport(context)),
+    bucket: context.bucket?.stats(),
+  })),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
   handleOnce(REMOVE_NODE, (context, id, effect) =>
     removeNodeHere(clusterOf(context).members, id, effect),
@@ -165,9 +167,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),
 
   handleOnce(deletionCalls.DELETE, deleteHere),
-  handleOnce(deletionCalls.DELETE_V2, deleteHere),
   handle(deletionCalls.DELETE_DRY_RUN, dryRunHere),
-  handle(deletionCalls.DELETE_V2_DRY_RUN, dryRunHere),
   handleOnce(deletionCalls.UNDELETE, (context, ...args) =>
     context.declaration.undeletions.run(() => undeleteHere(context, ...args)),
   ),
@@ -222,7 +222,6 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
   handle(consumerCalls.SAVE_CONSUMER, consumers.save),
-  handle(consumerCalls.COMMIT_CONSUMER, consumers.save),
   handle(
     consumerCalls.READ_CLOCK,
     async ({ time, cluster }) => cluster?.members.trustedTime ?? time.now(),
@@ -236,25 +235,20 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     async (context, name) => (await consumerInfos(context, [name]))[0],
   ),
   handle(consumerCalls.GET_CONSUMERS, consumerInfos),
-  handle(consumerCalls.LIST_PARKED, consumers.parked),
   handleOnce(consumerCalls.RETRY_PARKED, consumers.retry),
   handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
   handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
   handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
 
-  ...[pullCalls.CREATE_CONSUMER, pullCalls.CREATE_TIMED].map((create) =>
-    handle(create, async ({ pullConsumers, cluster }, definition) => {
-      await catchUpIfPossible(cluster)
-      await pullConsumers.create(definition)
-    }),
-  ),
+  handle(pullCalls.CREATE_CONSUMER, async ({ pullConsumers, cluster }, definition) => {
+    await catchUpIfPossible(cluster)
+    await pullConsumers.create(definition)
+  }),
   handle(pullCalls.RECEIVE, ({ pullConsumers }, request, call) =>
     pullConsumers.receive(request, call.signal),
   ),
-  ...[pullCalls.SETTLE, pullCalls.SETTLE_DEFERRING].map((settle) =>
-    handle(settle, ({ pullConsumers }, request, call) =>
-      pullConsumers.settle(request, call.signal),
-    ),
+  handle(pullCalls.SETTLE, ({ pullConsumers }, request, call) =>
+    pullConsumers.settle(request, call.signal),
   ),
   handle(FORWARD_PULL, (context, request, call) =>
     answerForwarded(context, clusterOf(context), request, call.signal),

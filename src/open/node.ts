@@ -2,7 +2,7 @@
 // store.
 
 import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { open as openFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
 import type { Integrity } from '../base/integrity.js'
@@ -20,6 +20,7 @@ import { Cluster } from '../cluster/cluster.js'
 import { NodeConsumerLeases } from '../cluster/consumer-leases.js'
 import { isUnavailable } from '../cluster/errors.js'
 import { itemKeysOf } from '../cluster/item-macs.js'
+import { refuseOlderNodes } from '../cluster/journal-reports.js'
 import { Members } from '../cluster/members.js'
 import { NODE_FILE, nodeIdOf } from '../cluster/node-id.js'
 import { canRefill, prepareRefill } from '../cluster/refill.js'
@@ -28,6 +29,7 @@ import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeNode, NativeOpening, NativeStore, OnOutcomes } from '../native/binding.js'
+import { STORE_FORMAT } from '../native/layouts.js'
 import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
 import { type DirectoryOptions, openFiles } from './bucket/cold.js'
@@ -51,6 +53,14 @@ function hasNoStore(path: string): boolean {
   return !has('MANIFEST') && !(has('segments') && ['HEAD', NODE_FILE, 'UNFINISHED'].some(has))
 }
 
+/** Whether opening the store for writing will upgrade its format. The engine reports a manifest that is unreadable. */
+async function hasEarlierFormat(path: string): Promise<boolean> {
+  const file = await openFile(join(path, 'MANIFEST')).catch(() => undefined)
+  const start = await file?.read(Buffer.alloc(12)).catch(() => undefined)
+  await file?.close()
+  return start?.bytesRead === 12 && start.buffer.readUInt32LE(8) < STORE_FORMAT.newest
+}
+
 /**
  * Opens the engine of a node. An empty directory gets the identity of the journal's store. A node that has lost events
  * is emptied and refilled from the journal, if possible.
@@ -68,8 +78,13 @@ export async function openNodeEngine(
   const keyed = { journal: withTimeout, keys: itemKeysOf(options.integrity) }
   // Closing ends a pending call, which would otherwise delay the abort for seconds if the journal is unresponsive.
   const abort = (): void => void withTimeout.close()
-  if (isNew) signal?.addEventListener('abort', abort)
+  const isFirstStart = isNew || (await hasEarlierFormat(path))
+  if (isFirstStart) signal?.addEventListener('abort', abort)
   try {
+    if (isFirstStart) {
+      const ownId = existsSync(join(path, NODE_FILE)) ? await nodeIdOf(path) : undefined
+      await retryWhileUnavailable(timeoutMs, signal, () => refuseOlderNodes(keyed, ownId))
+    }
     const origin = isNew
       ? await retryWhileUnavailable(timeoutMs, signal, () => originOf(keyed))
       : undefined
@@ -89,7 +104,7 @@ export async function openNodeEngine(
     await prepareRefill(path, options.integrity, opening)
     return await open()
   } catch (error) {
-    if (isNew) await withTimeout.close()
+    if (isFirstStart) await withTimeout.close()
     throw error
   } finally {
     signal?.removeEventListener('abort', abort)

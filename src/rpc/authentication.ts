@@ -48,7 +48,7 @@ export function answerChallenge(
   return { challenge, records: new Records(key, offered, challenge, 'writer') }
 }
 
-/** The caller's step of the handshake. Throws ERR_KEY if the writer has no keys, or is too old to support them. */
+/** The caller's step of the handshake. Throws ERR_KEY if the writer has no keys. */
 export function acceptChallenge(
   keys: KeyRing,
   own: Challenge,

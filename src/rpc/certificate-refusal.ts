@@ -26,6 +26,7 @@ export function certificateRefusal(
     code: 'ERR_FORBIDDEN',
     message: `${server} ${problem}.`,
     needed: 'read',
+    isAboutCertificate: true,
   })
   const advice = 'use a valid one from the authority that it trusts'
   const alert = ALERT.exec(message)?.[1]
@@ -43,10 +44,10 @@ export function certificateRefusal(
   // client's subscriptions, so this error is retryable.
   return {
     ...unreachable(url, ''),
+    isAboutCertificate: true,
     message: `${server} hung up after the TLS handshake, so it probably refuses the client certificate: ${advice}.`,
   }
 }
 
-/** Returns whether an error message came from `certificateRefusal()`. */
-export const isAboutCertificate = (message: string): boolean =>
-  message.includes('client certificate')
+/** Whether an error came from `certificateRefusal()`. */
+export const isAboutCertificate = (error: object): boolean => 'isAboutCertificate' in error

@@ -1,7 +1,7 @@
 // The server's side of an RPC connection. It performs the handshake, checks permissions, runs calls, and limits the
 // memory that a slow or greedy client can hold.
 
-import { type ErrorData, fromData, toData, unknownCall } from '../base/error-data.js'
+import { type ErrorData, fromData, otherRelease, toData } from '../base/error-data.js'
 import {
   closed,
   fromNative,
@@ -21,13 +21,14 @@ import { isThenable } from '../base/thenable.js'
 import { type AppendSettings, updateRetryHeaders } from '../log/append/packed.js'
 import { hasError } from '../log/append/receipt.js'
 import { APPENDING_RESERVED, hasReserved } from '../log/append/reserved.js'
-import { APPEND_CALL, CONFIRM } from '../log/calls.js'
+import { APPEND_CALL } from '../log/calls.js'
 import type { StoreContext } from '../log/context.js'
 import type { CallDeclaration } from '../log/writer.js'
+import { PROTOCOL } from '../native/layouts.js'
 import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
 import type { HandshakeRequest, HandshakeResponse } from './handshake.js'
-import { EngineBytes, encode, KIND, type Message, VERSION } from './messages.js'
+import { EngineBytes, encode, KIND, type Message } from './messages.js'
 import { OpenReads } from './open-reads.js'
 import { withEvents } from './read-backs.js'
 import { READING_CALLS, type ReadingRow } from './reading-calls.js'
@@ -75,10 +76,7 @@ export interface ConnectionOptions {
   readonly memory?: MemoryBudget
   /** The server resources that the client's token is using. */
   readonly share?: Share
-  /**
-   * Throws unless the request comes from a process of this directory, and ERR_FORMAT if that process is too old.
-   * Returns the writer's own proof for the response.
-   */
+  /** Throws unless the request comes from a process of this directory. Returns the writer's own proof for the response. */
   admit?(handshakeRequest: HandshakeRequest): Pick<HandshakeResponse, 'proof' | 'key'>
   /** Set if the client has to prove that it has one of these keys. */
   readonly keys?: KeyRing | undefined
@@ -122,8 +120,6 @@ export class RpcConnection implements Receiver {
   readonly #status: StatusSender
   /** Whether the client has made a call since the handshake. Until then, it may ignore a status. */
   #hasCalled = false
-  /** Whether the client is new enough to wait for the bucket. */
-  #canConfirm = false
   #reading = 0
   readonly #waitingForRoom: (() => void)[] = []
   /** The size of the running calls. Long-lived ones are counted separately, because pausing does not make them end. */
@@ -187,16 +183,14 @@ export class RpcConnection implements Receiver {
     handshakeRequest: HandshakeRequest | null,
   ): Promise<void> {
     const { right, maxBytes, admit, keys, resign, replace } = this.#options
-    if (
-      name !== 'hello' ||
-      typeof handshakeRequest?.version !== 'number' ||
-      !(handshakeRequest.version >= 0)
-    ) {
+    if (name !== 'hello' || typeof handshakeRequest?.version !== 'number') {
       this.#channel.destroy()
       return
     }
     try {
       const proofs = admit?.(handshakeRequest)
+      if (handshakeRequest.version !== PROTOCOL)
+        return this.#refuseHandshake(id, otherRelease(handshakeRequest.version, PROTOCOL))
       if (keys !== undefined && !this.#channel.isAuthenticated) {
         const { challenge, records } = answerChallenge(keys, handshakeRequest.challenge)
         this.#send(KIND.result, id, { challenge })
@@ -207,7 +201,7 @@ export class RpcConnection implements Receiver {
       const { seen } = handshakeRequest
       const hasDiverged = seen !== undefined && !(await reachSeen(session, seen, isLimited))
       const peer = {
-        version: Math.min(handshakeRequest.version, VERSION),
+        version: PROTOCOL,
         right,
         isLimited,
         limits: limits?.digest,
@@ -220,18 +214,20 @@ export class RpcConnection implements Receiver {
       }
       this.#send(KIND.result, id, peer)
       this.isEstablished = true
-      this.#canConfirm = peer.version >= (CONFIRM.since as number)
       this.#channel.maxBytes = maxBytes
       if (this.#channel.isOpen && this.#unwatch.length === 0) this.#watch()
     } catch (error) {
-      // Report the error if this node is behind the client, if a process is too old, or if the keys do not match.
-      // Otherwise this listener belongs to another store or is closing, so just hang up, and the client tries the next.
-      const isBehind = isWriterUnavailable(error) && handshakeRequest.seen?.hasValues !== undefined
-      const isTooOld = this.#isLocal && hasCode(error, 'ERR_FORMAT')
-      if (!isBehind && !isTooOld && !hasCode(error, 'ERR_KEY')) return this.#channel.destroy()
-      this.#send(KIND.error, id, toData(error))
-      this.#channel.end()
+      // Report the error if this node is behind the client, or if the keys do not match. Otherwise this listener
+      // belongs to another store or is closing, so just hang up, and the client tries the next.
+      const isBehind = isWriterUnavailable(error) && handshakeRequest.seen !== undefined
+      if (isBehind || hasCode(error, 'ERR_KEY')) this.#refuseHandshake(id, toData(error))
+      else this.#channel.destroy()
     }
+  }
+
+  #refuseHandshake(id: number, error: ErrorData): void {
+    this.#send(KIND.error, id, error)
+    this.#channel.end()
   }
 
   /** Whether the client is a thread or process on this machine, which reads the store's files itself. */
@@ -271,7 +267,8 @@ export class RpcConnection implements Receiver {
     const declared = calls.get(name)?.declared
     const row = declared ?? rowOf(READING_CALLS, name) ?? rowOf(moreReads, name)
     if (name === 'resign') resign?.()
-    else if (row === undefined) this.#send(KIND.error, id, unknownCall(String(name).slice(0, 100)))
+    else if (row === undefined)
+      this.#send(KIND.error, id, toData(invalidArgument('call', 'is not known')))
     else if (this.#calls.has(id)) this.#channel.destroy()
     else {
       const ask = (request: unknown) => this.#ask(id, request)
@@ -395,15 +392,6 @@ export class RpcConnection implements Receiver {
     call: ServedCall,
   ): Promise<unknown> {
     const { context, settings } = this.#options
-    if (
-      !this.#canConfirm &&
-      declared.right === 'append' &&
-      context.durability.level === 'default'
-    ) {
-      const message =
-        "The store has the durability 'bucket', for which this client would not wait. Upgrade it to Tetralog 0.3.0 or newer."
-      throw fromData({ code: 'ERR_FORMAT', message, path: '' })
-    }
     if (declared.appendsOf !== undefined) {
       const appends = declared.appendsOf(given as never)
       if (!(appends instanceof Uint8Array)) throw invalidArgument('submission', 'is missing')

@@ -29,10 +29,6 @@ export interface Dialer {
   readonly hasAlternatives?: boolean
   /** Whether another process can take over as the writer. */
   readonly canTakeOver: boolean
-  /** Whether this process would write the store without a bucket. */
-  readonly lacksBucket?: boolean
-  /** Whether the store is a node whose journal this process lacks, so that it cannot become the writer. */
-  readonly lacksJournal?: boolean
   /** Whether this process's own thread is the writer. */
   readonly hasLock?: boolean
   close(): Promise<void>

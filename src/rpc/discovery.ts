@@ -28,8 +28,7 @@ export async function discoverNodes(
   const first = ask().catch((error: unknown) => {
     const data = toData(error)
     if (data.code === 'ERR_FORBIDDEN') throw fromData({ ...data, message: FORBIDDEN })
-    // A server that lacks this call is too old to be part of a cluster.
-    if (data.isUnknownCall !== true) throw error
+    throw error
   })
   await unlessAborted(first, signal)
 

@@ -13,11 +13,8 @@ import { groupBudget, ResponseBuffer } from './response-buffer.js'
 const MAX_READS = 16
 const LENGTH_BYTES = 4
 
-/**
- * Errors that concern the group itself, so its reads are retried separately. The client may have reconnected to an
- * older server, for example.
- */
-const GROUP_FAILURES = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+/** Errors that concern the group itself, so its reads are retried separately. */
+const GROUP_FAILURES = ['ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
 
 /** The id and spec length of each read, and their concatenated specs. */
 export type Group = readonly [sizes: readonly [id: number, specBytes: number][], specs: Uint8Array]
@@ -41,7 +38,7 @@ export class GroupedReads {
    * Resolves with the first batch of a read. Returns or resolves with undefined if the read must be sent separately.
    */
   first(id: number, spec: Uint8Array): Promise<Uint8Array | undefined> | undefined {
-    if (this.#rpc.peer.version < 2 || this.#groups.goesAlone()) return undefined
+    if (this.#groups.goesAlone()) return undefined
     return new Promise((resolve, reject) => this.#groups.add({ id, spec, resolve, reject }))
   }
 

@@ -1,14 +1,16 @@
 // The handshake: the first call of each connection, and its response.
 
-import { type ErrorData, fromData } from '../base/error-data.js'
+import { type ErrorData, fromData, otherRelease } from '../base/error-data.js'
 import type { Permission } from '../base/permissions.js'
 import type { KeyRing } from '../base/secrets.js'
 import type { BucketLevel } from '../log/bucket-durability.js'
+import { PROTOCOL } from '../native/layouts.js'
 import { acceptChallenge, type Challenge, newChallenge } from './authentication.js'
 import type { Channel } from './channel.js'
-import { encode, KIND, VERSION } from './messages.js'
+import { encode, KIND } from './messages.js'
 
 export interface HandshakeRequest {
+  /** The sender's `PROTOCOL`. Every release has this member, and sends it in the same kind of message. */
   readonly version: number
   /** For local connections, the secret from `LINK`. */
   readonly secret?: string
@@ -24,19 +26,17 @@ export interface HandshakeRequest {
   readonly seen?: SeenState | undefined
 }
 
-/** The newest state that a client saw on its previous connection. A version 1 client sends only `newest` and `hash`. */
-export interface SeenState extends Pick<LogStatus, 'newest' | 'hash' | 'epochHash'> {
-  /** The deletion epoch. */
-  readonly forgettings?: number
-  readonly expiries?: number
+/** The newest state that a client saw on its previous connection. */
+export interface SeenState
+  extends Pick<LogStatus, 'newest' | 'hash' | 'deletionEpoch' | 'epochHash' | 'expiries'> {
   readonly node?: string | undefined
   /** Whether the client has read or written state values. */
-  readonly hasValues?: boolean
+  readonly hasValues: boolean
 }
 
 export function seenOf(status: LogStatus, { node }: Peer, hasValues: boolean): SeenState {
-  const { newest, hash, forgettings, epochHash, expiries } = status
-  return { newest, hash, forgettings, epochHash, expiries, node, hasValues }
+  const { newest, hash, deletionEpoch, epochHash, expiries } = status
+  return { newest, hash, deletionEpoch, epochHash, expiries, node, hasValues }
 }
 
 /**
@@ -47,18 +47,14 @@ export interface LogStatus {
   readonly newest: number
   /** The first bytes of the newest event's chain hash, if they are known. */
   readonly hash?: string | undefined
-  /** The deletion epoch. */
-  readonly forgettings: number
+  readonly deletionEpoch: number
   /** Identifies the deletions up to that epoch, if there are any. Limited clients do not get it. */
   readonly epochHash?: number | undefined
-  /** Whether the writer checks guards. A server's writer may be another process, and may change. */
-  readonly takesGuards?: boolean
   /** Whether the store has the durability 'bucket'. */
   readonly bucket?: BucketLevel
   readonly expiries: number
   readonly hasExpired: boolean
-  /** Older servers omit this. */
-  readonly hasLost?: boolean | undefined
+  readonly hasLost: boolean
   /** The store's id and state as JSON, sent only if that has changed. */
   readonly info?: string | undefined
   /** The store's declaration of personal data. Over the network, it is sent only if it has changed. */
@@ -73,7 +69,7 @@ export interface HandshakeResponse {
   readonly right: Permission
   /** Whether the client's token is limited to some events. */
   readonly isLimited?: boolean | undefined
-  /** A digest of the token's limits. Older servers omit it. */
+  /** A digest of the token's limits. */
   readonly limits?: string | undefined
   readonly status: LogStatus & { readonly info: string }
   /** For local connections, the proof from `LINK`. */
@@ -83,25 +79,22 @@ export interface HandshakeResponse {
   /** The node's id, if the store is a node. */
   readonly node?: string | undefined
   /** Whether the writer releases its lock on request. */
-  readonly canResign?: boolean
+  readonly canResign: boolean
   /** Whether the log lacks an event or a deletion that the client has seen, as after a restore. */
-  readonly hasDiverged?: boolean
-  /**
-   * The keys that are currently contended. Network clients get none, and learn of contention through their loads. Older
-   * servers omit this.
-   */
-  readonly marks?: readonly string[]
+  readonly hasDiverged: boolean
+  /** The keys that are currently contended. Network clients get none, and learn of contention through their loads. */
+  readonly marks: readonly string[]
 }
 
 /** The other side of a channel. Messages of the kind `mark` keep its `marks` up to date. */
 export interface Peer extends Omit<HandshakeResponse, 'marks'> {
-  readonly marks?: Set<string>
+  readonly marks: Set<string>
 }
 
 export function takeMark({ marks }: Peer, value: unknown): void {
   const [mark, isSet] = value as [string, boolean]
-  if (isSet) marks?.add(mark)
-  else marks?.delete(mark)
+  if (isSet) marks.add(mark)
+  else marks.delete(mark)
 }
 
 /** A channel that has completed its handshake. */
@@ -134,7 +127,7 @@ export async function localHandshake(
 
 /**
  * Performs the handshake. Returns undefined if the channel closes without a response, and rejects if the server
- * refuses.
+ * refuses, or has another protocol.
  */
 export function handshake(
   channel: Channel,
@@ -147,9 +140,12 @@ export function handshake(
     channel.receiver = {
       receive({ kind, value }) {
         if (kind === KIND.result) {
-          const { marks, ...response } = value as HandshakeResponse
-          peer = marks === undefined ? response : { ...response, marks: new Set(marks) }
-          return resolve({ channel, peer })
+          const response = value as HandshakeResponse
+          if ('challenge' in response || response.version === PROTOCOL) {
+            peer = { ...response, marks: new Set(response.marks) }
+            return resolve({ channel, peer })
+          }
+          reject(fromData(otherRelease(PROTOCOL, response.version)))
         }
         // A mark can arrive before the client has installed its own receiver.
         if (kind === KIND.mark && peer !== undefined) return takeMark(peer, value)
@@ -163,6 +159,6 @@ export function handshake(
       stop()
       resolve(undefined)
     }
-    channel.send(encode(KIND.call, 0, ['hello', { ...handshakeRequest, version: VERSION }]))
+    channel.send(encode(KIND.call, 0, ['hello', { ...handshakeRequest, version: PROTOCOL }]))
   }).finally(() => signal.removeEventListener('abort', stop))
 }

@@ -3,9 +3,6 @@ import { isDate, isUint8Array } from 'node:util/types'
 import { parseJson, stringifyJson } from '../base/platform.js'
 import type { NativeBatch } from '../native/binding.js'
 
-/** The newest version of the RPC protocol. The two sides use the lower of their versions. */
-export const VERSION = 7
-
 export const KIND = {
   call: 1,
   /** A call that is resent after a lost connection. */

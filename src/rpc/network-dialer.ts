@@ -37,9 +37,8 @@ export interface Servers
 const isTransient = (error: unknown): boolean =>
   hasCode(error, 'ERR_UNREACHABLE') || hasCode(error, 'ERR_OVERLOADED')
 
-/** Servers have no error code for an expired token, so this matches their message. */
 const isExpiredToken = (error: unknown): boolean =>
-  hasCode(error, 'ERR_FORBIDDEN') && /\btoken\b.* has expired/.test(messageOf(error))
+  hasCode(error, 'ERR_FORBIDDEN') && (error as ErrorData).isTokenExpired === true
 
 const isHealthy = ({ peer }: EstablishedChannel): boolean => peer.status.problem === undefined
 
@@ -222,7 +221,9 @@ export class NetworkDialer implements Dialer {
       const transport = await this.#open(endpoint, await this.#token(url, stop), stop)
       const channel = new Channel(transport, NETWORK_MAX_BYTES)
       const established = await handshake(channel, request, stop).catch((error: unknown) => {
-        throw fromData(unreachable(url.href, messageOf(error)))
+        if (!hasCode(error, 'ERR_FORMAT')) throw fromData(unreachable(url.href, messageOf(error)))
+        const message = `${url.href}: ${messageOf(error)}`
+        throw fromData({ code: 'ERR_FORMAT', message, path: url.href })
       })
       if (established !== undefined) return this.#checkSameStore(established, url)
       throw fromData(unreachable(url.href, SILENT))

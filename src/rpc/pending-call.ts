@@ -6,7 +6,7 @@ import type { OutcomesWithEvents, WantedEvents } from './read-backs.js'
 /** The parts of a call's declaration that the client needs. */
 export type RemoteCall<Args = unknown, Result = unknown> = Pick<
   CallDeclaration<Args, Result, never>,
-  'name' | 'since' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'runsBeside' | 'hides' | 'signature'
+  'name' | 'lasts' | 'timesOutAtFirst' | 'writes' | 'runsBeside' | 'hides' | 'signature'
 >
 
 export interface RemoteOptions extends Call<never> {
@@ -14,7 +14,7 @@ export interface RemoteOptions extends Call<never> {
   readonly hasNoTimeout?: boolean
   /** Called each time the call is sent. */
   onSend?(): void
-  /** Asks for the events that an append stores. Older servers ignore it. */
+  /** Asks for the events that an append stores. */
   readonly readBack?:
     | { readonly wanted: WantedEvents; take(result: OutcomesWithEvents): void }
     | undefined

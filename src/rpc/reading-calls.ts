@@ -50,16 +50,14 @@ function wholeRead(step: 'count' | 'explain') {
 }
 
 /** A waiting follower, as the client sends it. */
-export interface RemoteWaiter extends Pick<Waiter, 'position' | 'isUrgent'> {
+export interface RemoteWaiter extends Pick<Waiter, 'position' | 'isUrgent' | 'notifyAt'> {
   readonly spec: Uint8Array
-  /** The follower's `notifyAt`, under its name on the wire. */
-  readonly tellAt: number
 }
 
-/** Waits until a follower has new events, or the log has reached its `tellAt`. Returns its next batch. */
+/** Waits until a follower has new events, or the log has reached its `notifyAt`. Returns its next batch. */
 async function follow(
   reads: OpenReads,
-  { spec, position, tellAt, isUrgent }: RemoteWaiter,
+  { spec, position, notifyAt, isUrgent }: RemoteWaiter,
   { signal }: Call,
 ): Promise<SentBatch> {
   const { session } = reads
@@ -78,7 +76,7 @@ async function follow(
     }
     const waiting = {
       id: wakeUps.newId(),
-      notifyAt: tellAt,
+      notifyAt,
       isUrgent,
       get position() {
         return Math.max(reached, wakeUps.upTo)

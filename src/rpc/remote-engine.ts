@@ -41,16 +41,13 @@ export function remoteEngine(rpc: RpcClient): Engine {
     server: { signHead: remote('signHead'), proveEvent: remote('proveEvent') },
     stats: remote('stats'),
     stateGet: ofValues('stateGet'),
-    stateGetMany: (kind, names) =>
-      rpc.peer.version < 4
-        ? Promise.all(names.map((name) => ofValues('stateGet')(kind, name)))
-        : ofValues('stateGetMany')(kind, names),
+    stateGetMany: ofValues('stateGetMany'),
     stateList: ofValues('stateList'),
     info: () => rpc.info,
     newest: () => rpc.status.newest,
     catchUpNow: () => false,
     get deletionEpoch() {
-      return rpc.status.forgettings
+      return rpc.status.deletionEpoch
     },
     get expiries() {
       return rpc.status.expiries
@@ -58,11 +55,8 @@ export function remoteEngine(rpc: RpcClient): Engine {
     get hasExpired() {
       return rpc.status.hasExpired
     },
-    get lacksPositionReads() {
-      return rpc.peer.version < 4
-    },
     get hasLost() {
-      return rpc.status.hasLost === true
+      return rpc.status.hasLost
     },
     read: (spec) => new RemoteRead(rpc, spec, isStream(spec) ? grouped : undefined),
     verify(entity) {
@@ -103,7 +97,7 @@ export class RemoteWakeUps implements WakeUps {
       spec,
       position,
       isUrgent,
-      tellAt: Math.min(one.notifyAt, position + MAX_PASSED),
+      notifyAt: Math.min(one.notifyAt, position + MAX_PASSED),
     }
     const stop = new AbortController()
     this.#waits.set(id, stop)

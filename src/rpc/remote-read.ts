@@ -1,10 +1,10 @@
 // A read from a server. If the server loses it, as in a reconnection, it resumes after the last batch received.
 
-import { fromData, unknownCall } from '../base/error-data.js'
+import { fromData } from '../base/error-data.js'
 import { closed, hasCode } from '../base/errors.js'
 import { perProcess, wait } from '../base/platform.js'
 import { isLast, readUpTo } from '../log/read/batch.js'
-import { continued, isAsOfTime, isFollowing, orderOf } from '../log/read/spec.js'
+import { continued, isFollowing, orderOf } from '../log/read/spec.js'
 import type { EngineRead } from '../native/binding.js'
 import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
@@ -31,8 +31,6 @@ export class RemoteRead implements EngineRead {
   #stop: AbortController | undefined
 
   constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch) {
-    // An older server would mistake the time for a position.
-    if (rpc.peer.version < 2 && isAsOfTime(spec)) throw fromData(unknownCall('positionAt'))
     this.#rpc = rpc
     this.#refuseOtherLog = rpc.pinLog(isFollowing(spec))
     this.#rest = new Uint8Array(spec)

@@ -30,7 +30,7 @@ export async function reachSeen(
   // In a shared directory, this makes a reader catch up with the writer.
   await native.head()
   const lacksDeletions =
-    (seen.forgettings ?? 0) > native.deletionEpoch || (seen.expiries ?? 0) > native.expiries
+    seen.deletionEpoch > native.deletionEpoch || seen.expiries > native.expiries
   const isBehind = seen.newest > native.newest() || (lacksDeletions && !isLimited)
   const isOtherNode = seen.node !== health.node
   if (catchUp !== undefined && health.problem === undefined && (isBehind || isOtherNode)) {
@@ -51,9 +51,9 @@ export async function reachSeen(
   return hash === undefined || seen.hash === undefined || hash === seen.hash
 }
 
-/** Whether the log has the deletions that a client has seen. An older client sends only their number. */
-function hasDeletions({ addon }: Session, { forgettings = 0, epochHash }: SeenState): boolean {
-  if (forgettings >= MIN_LIMITED_EPOCH) return true
-  const own = addon.epochHash(forgettings)
-  return own !== null && own === (epochHash ?? own)
+/** Whether the log has the deletions that a client has seen. */
+function hasDeletions({ addon }: Session, { deletionEpoch, epochHash }: SeenState): boolean {
+  if (deletionEpoch >= MIN_LIMITED_EPOCH) return true
+  const own = addon.epochHash(deletionEpoch)
+  return own !== null && (deletionEpoch === 0 || own === epochHash)
 }

@@ -67,6 +67,7 @@ export function transportOpener({ ca, cert, key }: TlsSettings): OpenTransport {
 interface Problem {
   readonly code: string
   readonly detail: string
+  readonly isTokenExpired?: true
 }
 
 /** Parses an error response. Returns undefined if it did not come from Tetralog, but from a proxy, for example. */
@@ -107,7 +108,12 @@ function errorForResponse(
   if (statusCode === 401 && hasToken) {
     // The server says whether the token is unknown, expired or revoked.
     const message = `Connecting to ${href} needs the permission 'read'. ${problem.detail}`
-    return fromData({ code: 'ERR_FORBIDDEN', message, needed: 'read' })
+    return fromData({
+      code: 'ERR_FORBIDDEN',
+      message,
+      needed: 'read',
+      ...(problem.isTokenExpired && { isTokenExpired: true }),
+    })
   }
   if (statusCode === 401 || statusCode === 403)
     return forbidden(`Connecting to ${href}`, 'read', undefined)

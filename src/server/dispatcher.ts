@@ -311,7 +311,7 @@ export class Dispatcher implements Responder {
 
 /** Returns the caller's permission, or throws if the caller may not use the route. */
 function authorize(
-  { right, restriction, reason = '', isForeign }: Caller,
+  { right, restriction, reason = '', isForeign, isTokenExpired }: Caller,
   route: Route,
 ): Permission | undefined {
   const { right: needed, method, path } = route
@@ -319,7 +319,8 @@ function authorize(
     throw new HttpError(403, 'ERR_FORBIDDEN', reason, { needed: needed ?? undefined })
   }
   if (needed === null) return right
-  if (right === undefined) throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed })
+  if (right === undefined)
+    throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed, isTokenExpired })
   demand(right, needed, `${method} ${path}`)
   if (restriction !== undefined && !route.allowsLimited)
     throw forbiddenIfLimited(`${method} ${path}`, needed)

@@ -7,10 +7,10 @@ import { parseJson } from '../base/platform.js'
 import { ConditionValues } from '../log/append/condition-values.js'
 import { EventPacker } from '../log/append/event-packer.js'
 import { removeGuardToken } from '../log/append/guard.js'
-import { endsOf, hasConditions, joinStaged, makeUnsatisfiable } from '../log/append/packed.js'
+import { endsOf, hasConditions, joinStaged, refuseAppend } from '../log/append/packed.js'
 import { eventsOf, payloadAt, tagsOf, unpack } from '../log/append/packed-events.js'
 import { type PayloadSchemas, schemaInputOf } from '../log/append/payload-schemas.js'
-import { withErrors } from '../log/append/receipt.js'
+import { withReasons } from '../log/append/receipt.js'
 import { APPEND_CALL } from '../log/calls.js'
 import { Packer } from '../log/codec/packer.js'
 import type { StoreContext } from '../log/context.js'
@@ -65,7 +65,7 @@ export function admittingWriter(
     if (!channel.isOpen) throw closed()
     if (declared.name === APPEND_CALL.name) {
       const appending = writer.call(APPEND_CALL, submission)
-      return { result: appending.then((outcomes) => withErrors(outcomes, errors)) }
+      return { result: appending.then((outcomes) => withReasons(outcomes, errors)) }
     }
     const [error] = errors.values()
     if (error !== undefined) throw fromData(error)
@@ -115,8 +115,7 @@ async function validateSubmission(
     try {
       appends.push(await validateAppend(append, bounds, schemas, owner))
     } catch (error) {
-      // It still goes to the engine, because it may repeat one that was stored before the schemas changed.
-      makeUnsatisfiable(append, 0, bounds[0] as number)
+      refuseAppend(append, 0)
       errors.set(appends.length, { ...toData(error), written: false })
       appends.push(append)
     }

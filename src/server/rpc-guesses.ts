@@ -1,7 +1,7 @@
 // A client may decide on a state that it has kept, without loading it. The engine checks such a guess against the log. This
 // file checks the rest of what a load would have shown: a corrected snapshot, and other commands that queue for the entity.
-import { guardField, invalidateGuard, UNSET } from '../log/append/guard.js'
-import { endsOf, viewOf } from '../log/append/packed.js'
+import { guessedCorrection, UNSET } from '../log/append/guard.js'
+import { endsOf, refuseAppend } from '../log/append/packed.js'
 import type { StoreContext } from '../log/context.js'
 import { correctionNow } from '../log/state/corrections.js'
 import { eventBounds } from '../native/binding.js'
@@ -12,17 +12,15 @@ export function refuseWrongGuesses(
   { state, contention }: StoreContext,
   submission: Uint8Array,
 ): void {
-  const view = viewOf(submission)
   let current: number | undefined
   let start = 0
   for (const end of endsOf(submission)) {
-    const seen = guardField(view, start, end, 'correction')
+    const seen = guessedCorrection(submission, start, end)
     if (seen !== UNSET) {
       current ??= correctionNow(state) ?? UNSET
       const isContended =
         !contention.isIdle && contention.has(entityOf(submission.subarray(start, end)))
-      // It still goes to the engine, because it may repeat an append that is stored.
-      if (seen !== current || isContended) invalidateGuard(view, start)
+      if (seen !== current || isContended) refuseAppend(submission, start)
     }
     start = end
   }

@@ -126,11 +126,11 @@ function inputOf(
 
 function checkWanted(wanted: SnapshotLookup): SnapshotLookup {
   if (wanted.recent === undefined) return wanted
-  const { version, forgettings, facts, filters } = wanted.recent
+  const { version, deletionEpoch, facts, filters } = wanted.recent
   if (facts !== undefined) checkFacts(facts, 'facts')
   const recent = {
     version: integer(version, 'version', -1, Number.MAX_SAFE_INTEGER),
-    forgettings: integer(forgettings, 'forgettings', 0, Number.MAX_SAFE_INTEGER),
+    deletionEpoch: integer(deletionEpoch, 'deletionEpoch', 0, Number.MAX_SAFE_INTEGER),
     facts,
     ...(filters && { filters: checkFilters(filters, 'filters') }),
   }

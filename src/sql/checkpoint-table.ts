@@ -31,7 +31,7 @@ const COLUMNS = `(
 interface Values extends Partial<TargetState> {
   /**
    * The signature of the definition, and a random id. Each transaction writes this and reads it back, to find out
-   * whether its conditional update took effect. Earlier releases write only an id, which has no colon.
+   * whether its conditional update took effect. Version 0.2.0 wrote only an id, which has no colon.
    */
   readonly attempt?: string
 }

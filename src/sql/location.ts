@@ -60,7 +60,7 @@ export async function locate<Sql>(driver: SqlDriver<Sql>, name: string): Promise
 
   const tables = (await select(driver, EXISTING)).map((row) => `${row.name}.${TABLE}`)
   const own = `${current.name}.${TABLE}`
-  // Earlier releases use the first table on the path. A new one must not hide their checkpoints from them.
+  // Version 0.2.0 kept its checkpoints in the first table on the path. A table that is in use stays in use.
   const [first = own] = tables
   const isInUse =
     first !== own &&

@@ -84,10 +84,7 @@ export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'>
   readonly by?: string
   /** Whether the events have been purged from the files, so that `undelete()` cannot restore them. */
   readonly compacted: boolean
-  /**
-   * The position of the first event that it covers. A server that runs an older release sends neither this field nor
-   * those below.
-   */
+  /** The position of the first event that it covers. Absent if it covers none. */
   readonly firstPosition?: number
   /** The position of the last event that it covers. */
   readonly lastPosition?: number

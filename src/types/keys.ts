@@ -159,7 +159,7 @@ export interface ErasureReason {
    * - `'unrecorded'`: the store is read-only, so it would accept an older vault that still has the keys.
    * - `'undeclared'`: no fact is declared as personal, so there was nothing to check against.
    * - `'limitedToken'`: the token may not see everything that has to be checked.
-   * - `'unchecked'`: a check has failed, or the server is too old for it.
+   * - `'unchecked'`: a check has failed.
    */
   readonly code:
     | 'readable'

@@ -140,7 +140,7 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
    * the log. With 0, all full files are compressed. They then take about half the disk space or less, and are slower to
    * read.
    *
-   * Releases without this option cannot open the store afterwards. Default: no compression.
+   * Default: no compression.
    */
   readonly compressAfterBytes?: number | undefined
   /**

@@ -7,8 +7,9 @@
 //! `src/native/layouts.ts` is made from this file: `TETRALOG_WRITE_LAYOUTS=1 cargo test -p tetralog-core --lib layouts`.
 #![expect(missing_docs, reason = "the name and the comment of its layout explain most fields")]
 
-/// The version of the RPC protocol in which a layout has changed last. Raise both with every change.
-pub const VERSION: u32 = 7;
+/// The number of the protocol between the processes of a store. They work together only if they have the same one.
+/// Raise it in each release that changes a layout, a call, or what the processes must record.
+pub const PROTOCOL: u16 = 8;
 
 /// Makes a module of constants for each layout, and a list of them all.
 macro_rules! layouts {
@@ -29,9 +30,9 @@ macro_rules! layouts {
 }
 
 layouts! {
-    /// The header of an append. A submission is appends one after another. The header is followed by expected versions
-    /// by entity (a text, a kind as u8, a version), by conditions (the position after which events count, a number of
-    /// filters, the filters), by the events, and perhaps by a retry header.
+    /// The header of an append. A submission is appends one after another. After the header come a restriction and a
+    /// guard, if it has them, expected versions by entity (a text, a kind as u8, a version), conditions (the position
+    /// after which events count, a number of filters, the filters), the events, and perhaps a retry header.
     append: usize {
         /// Bytes of the whole append.
         LENGTH = 0,
@@ -40,7 +41,7 @@ layouts! {
         DURABILITY = 8,
         /// A u8.
         EXPECT_KIND = 9,
-        /// A u16, whose upper byte is the next field.
+        /// A u8.
         FLAGS = 10,
         /// A u8: the declaration of personal data that the sender has checked the events against, or 0. The engine ignores it.
         DECLARATION = 11,
@@ -49,35 +50,53 @@ layouts! {
         /// Number of entities with an expected version.
         EXPECT_COUNT = 24,
         CONDITION_COUNT = 28,
-        BYTES = 32,
+        /// Bytes of the restriction that a server has added for a limited token, or 0.
+        RESTRICTION_LENGTH = 32,
+        BYTES = 36,
     }
     /// Flags of an append.
-    append_flag: u16 {
+    append_flag: u8 {
         /// It has an idempotency key, so it is stored once.
         ONCE = 1,
         /// It ends with a retry header.
         HAS_RETRY_HEADER = 2,
         /// It was sent before.
         REPEATED = 4,
-        /// It belongs to a command, and has a guard in place of expected versions by entity.
+        /// It belongs to a command, and has a guard.
         GUARDED = 8,
+        /// It must not be stored. It gets its earlier receipt if it is a duplicate, and otherwise `ERR_REFUSED`, which
+        /// the sender of this flag replaces with its reason.
+        REFUSED = 16,
+        /// Its caller has aborted it. The engine treats it as refused, and a client need not send it at all.
+        WITHDRAWN = 32,
     }
-    /// The guard of a command's append. Each field is the version of one entry by entity, with a name of one byte. Further
-    /// entries name the facts of the command's fold. Earlier releases therefore read a guard as a conflict.
+    /// The guard of a command's append. Its first five fields are f64, and -1 if they are not to be checked. The facts of
+    /// the command's fold follow, a text each.
     guard: usize {
-        /// The expected version 2^53 - 2. Any other makes the append fail.
-        MARKER = 6,
         /// The deletion epoch before the state was read.
-        DELETION_EPOCH = 20,
+        DELETION_EPOCH = 0,
         /// The number of expiries before the state was read.
-        EXPIRIES = 34,
+        EXPIRIES = 8,
         /// A random number by which a later append can depend on this one.
-        TOKEN = 48,
+        TOKEN = 16,
         /// The token of an append that must have been accepted just before.
-        FOLLOWS = 62,
+        FOLLOWS = 24,
         /// The last correction of a snapshot that a client knows of, if its state is a guess. Only servers read it.
-        CORRECTION = 76,
-        BYTES = 84,
+        CORRECTION = 32,
+        /// 0 if the state depends on all facts.
+        FACT_COUNT = 40,
+        BYTES = 44,
+    }
+    /// The first byte of a restriction, which says which lists of patterns follow, in this order. The ids of a limited
+    /// token's appends are derived from its restriction, so these bytes never change.
+    restriction_has: u8 {
+        ENTITY = 1,
+        SCOPE = 4,
+    }
+    /// The formats of a store, as its manifest numbers them.
+    store_format: u32 {
+        /// The one that the engine writes.
+        NEWEST = 2,
     }
     /// Durabilities.
     durability: u8 {
@@ -94,9 +113,6 @@ layouts! {
         EXISTS = 3,
         /// The only kind with a version.
         VERSION = 4,
-        /// Only as the first entry by entity. In place of a version it has the length and the bytes of a filter, to whose
-        /// entities and scopes the append is limited. Earlier releases refuse it.
-        RESTRICTION = 5,
     }
     /// The header of an event in an append. Its first four fields are u8. It is followed by entity, fact, scope, clock,
     /// content type, tags (a text each), metadata and payload.
@@ -123,6 +139,8 @@ layouts! {
     event_flag: u8 {
         CLOCK_GIVEN = 1,
         ID_GIVEN = 2,
+        /// Refuses the whole append, like its flag of that name. The header of a large append may have been sent already.
+        REFUSED = 4,
     }
     /// Kinds of payloads.
     payload_kind: u8 {
@@ -201,7 +219,7 @@ layouts! {
         DELETIONS = 4,
         /// A number of entities follows, and their names with a NUL between each two.
         LATEST = 5,
-        /// Has no header. A filter follows, and a whole read, which is limited to that filter's entities and scopes.
+        /// Has no header. A restriction follows, and a whole read, which is limited by it.
         RESTRICTED = 6,
         /// A number of positions follows, and each as an f64, in ascending order.
         POSITIONS = 7,
@@ -223,9 +241,9 @@ layouts! {
         SCOPE = 2,
         TAG = 3,
     }
-    /// The first byte of a filter, which says which fields follow, in this order. A list is a number and its items,
-    /// and a condition on JSON is a text.
-    filter_has: u8 {
+    /// The u16 with which a filter begins. It says which fields follow, in this order. A list is a number and its items,
+    /// and a condition on JSON is a text. Entities, facts and scopes are lists of patterns.
+    filter_has: u16 {
         ENTITY = 1,
         FACT = 2,
         SCOPE = 4,
@@ -234,6 +252,8 @@ layouts! {
         ALL_TAGS = 32,
         PAYLOAD = 64,
         METADATA = 128,
+        /// A list of ids, 16 bytes each.
+        ID = 256,
     }
     /// The first byte of a range of clocks, which says which bounds follow, each with its length.
     range_has: u8 {
@@ -241,7 +261,7 @@ layouts! {
         TO = 2,
         BEFORE = 4,
     }
-    /// The first byte of a pattern. A text follows.
+    /// The first byte of a pattern. A text follows. Restrictions contain patterns, so these numbers never change.
     pattern_kind: u8 {
         /// A star at the end of the text decides.
         WRITTEN = 0,
@@ -249,15 +269,6 @@ layouts! {
         PREFIX = 2,
         BELOW = 3,
         GLOB = 4,
-        /// No pattern. A filter that begins with it as its only entity goes on with an extension, and then with the filter
-        /// itself. Earlier releases refuse that.
-        EXTENSION = 255,
-    }
-    /// The first byte of a filter's extension, which says which lists follow, in this order.
-    extension_has: u8 {
-        FACT_PATTERNS = 1,
-        /// 16 bytes each.
-        IDS = 2,
     }
     /// The header of a batch of events. It is followed by the records as they stand in the log, padded to a multiple
     /// of 8, by a row for each, by their previous links, by parts and gaps for a follower, and by a string table.
@@ -389,7 +400,7 @@ pub fn packed<const BYTES: usize>(fields: &[(usize, &[u8])]) -> [u8; BYTES] {
 
 #[cfg(test)]
 mod tests {
-    use super::{ALL, VERSION};
+    use super::{ALL, PROTOCOL};
 
     type Comment = &'static [&'static str];
     pub(super) type Layout = (Comment, &'static str, &'static [(Comment, &'static str, u32)]);
@@ -413,8 +424,8 @@ mod tests {
     fn typescript() -> String {
         let mut lines = vec![
             "// Made from crates/core/src/layouts.rs, which says how to read this file and how to make it again.\n".to_owned(),
-            "/** The version of the RPC protocol in which a layout has changed last. */".to_owned(),
-            format!("export const LAYOUTS_VERSION = {VERSION}\n"),
+            "/** The number of the protocol. The processes of a store work together only if they have the same one. */".to_owned(),
+            format!("export const PROTOCOL = {PROTOCOL}\n"),
         ];
         for (about, layout, constants) in ALL {
             lines.extend(comment(about, ""));
@@ -438,7 +449,7 @@ mod tests {
         let is_same = std::fs::read_to_string(path).unwrap().lines().eq(typescript().lines());
         assert!(
             is_same,
-            "layouts.ts is stale: raise VERSION, and run this with TETRALOG_WRITE_LAYOUTS=1"
+            "layouts.ts is stale: raise PROTOCOL if it has been released, and run this with TETRALOG_WRITE_LAYOUTS=1"
         );
     }
 }

@@ -13,11 +13,10 @@ pub use costly::CostlyCondition;
 pub(crate) use costly::costly_conditions;
 pub(crate) use forwarding::{RetryContext, as_repeated, is_repeated, pack_for_forwarding};
 pub(crate) use guard::Guard;
-use restricted::AppendRestriction;
 pub(crate) use restricted_keys::KeySpace;
 
 use crate::chain::MetadataKind;
-use crate::codec::{Reader, f64_at, u8_at, u16_at, u32_at};
+use crate::codec::{Reader, f64_at, u8_at, u32_at};
 use crate::derived_id::is_derived;
 use crate::error::{Argument, Error, EventField, Expected, Result, too_many};
 use crate::event::NewEvent;
@@ -67,6 +66,8 @@ pub(crate) struct Append<'a> {
     pub(crate) other_first_ids: Vec<[u8; 16]>,
     pub(crate) retry_header: Option<RetryHeader>,
     pub(crate) guard: Option<Box<Guard<'a>>>,
+    /// Whether it must not be stored. It is still recognised as a duplicate.
+    pub(crate) is_refused: bool,
 }
 
 /// The trailer of an append that arrived by RPC. It lets the sender retry safely, and carries the
@@ -182,7 +183,7 @@ impl<'a> Append<'a> {
             return Ok(None);
         }
         let kind = u8_at(fixed, append::EXPECT_KIND);
-        let flags = u16_at(fixed, append::FLAGS);
+        let flags = u8_at(fixed, append::FLAGS);
         let version = f64_at(fixed, append::EXPECT_VERSION);
         let events = u32_at(fixed, append::EVENT_COUNT) as usize;
         let by_entity = u32_at(fixed, append::EXPECT_COUNT) as usize;
@@ -206,14 +207,9 @@ impl<'a> Append<'a> {
             });
         }
         let expected = expected_from(kind, version, || Argument::Expect { entity: None })?;
-        let restricted = if by_entity > 0 { AppendRestriction::read(&mut reader)? } else { None };
-        let by_entity = by_entity - usize::from(restricted.is_some());
-        let entries = if flags & append_flag::GUARDED == 0 {
-            read_map(&mut reader, by_entity)?.map(|map| (map, None))
-        } else {
-            Guard::read(&mut reader, by_entity).map(|guard| (Vec::new(), Some(Box::new(guard))))
-        };
-        let Some((expected_by_entity, guard)) = entries else {
+        let Some(Preconditions { restriction, guard, expected_by_entity }) =
+            Preconditions::read(&mut reader, fixed)?
+        else {
             return Ok(None);
         };
         let mut unless = Vec::new();
@@ -224,7 +220,9 @@ impl<'a> Append<'a> {
             unless.push(condition);
         }
         let mut list = Vec::with_capacity(events.min(reader.remaining() / event::BYTES));
+        let mut is_refused = flags & (append_flag::REFUSED | append_flag::WITHDRAWN) != 0;
         for index in 0..events {
+            is_refused |= u8_at(reader.rest(), event::FLAGS) & event_flag::REFUSED != 0;
             let Some(event) = read_event(&mut reader, index)? else {
                 return Ok(None);
             };
@@ -245,9 +243,10 @@ impl<'a> Append<'a> {
             other_first_ids: Vec::new(),
             retry_header,
             guard,
+            is_refused,
         };
-        if let Some(restricted) = restricted {
-            restricted.apply(&mut append)?;
+        if !restriction.is_empty() {
+            restricted::enforce(restriction, &mut append)?;
         }
         Ok(complete.then_some(append))
     }
@@ -312,6 +311,30 @@ impl<'a> Append<'a> {
             })?;
         }
         Ok(())
+    }
+}
+
+/// The parts of an append between its header and its conditions.
+struct Preconditions<'a> {
+    /// Empty unless the append is that of a limited token.
+    restriction: &'a [u8],
+    guard: Option<Box<Guard<'a>>>,
+    expected_by_entity: Vec<(&'a str, Expected)>,
+}
+
+impl<'a> Preconditions<'a> {
+    fn read(reader: &mut Reader<'a>, header: &[u8]) -> Result<Option<Self>> {
+        let Some(restriction) = reader.take(u32_at(header, append::RESTRICTION_LENGTH) as usize)
+        else {
+            return Ok(None);
+        };
+        let is_guarded = u8_at(header, append::FLAGS) & append_flag::GUARDED != 0;
+        let guard = is_guarded.then(|| Guard::read(reader).map(Box::new)).flatten();
+        if guard.is_some() != is_guarded {
+            return Ok(None);
+        }
+        let map = read_map(reader, u32_at(header, append::EXPECT_COUNT) as usize)?;
+        Ok(map.map(|expected_by_entity| Self { restriction, guard, expected_by_entity }))
     }
 }
 

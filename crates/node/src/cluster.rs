@@ -111,7 +111,7 @@ impl NativeNode {
             let ((Extent { events, tombstone_count }, recorded), marked) =
                 (node.extent(), node.is_marked());
             Ok(
-                json!({ "events": events, "forgettings": tombstone_count, "recordedUs": recorded, "isMarked": marked, "stubs": node.stubs() }),
+                json!({ "events": events, "tombstones": tombstone_count, "recordedUs": recorded, "isMarked": marked, "stubs": node.stubs() }),
             )
         };
         self.later(env, describe, |value| value.to_string())

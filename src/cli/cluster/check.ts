@@ -31,12 +31,12 @@ const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
 /**
- * How far a log has come. `events` includes hidden events. `forgettings` counts deletions and retention runs, under the name that the
+ * How far a log has come. `events` includes hidden events. `tombstones` counts deletions and retention runs, under the name that the
  * journal stores it with.
  */
 export interface LogExtent {
   readonly events: number
-  readonly forgettings: number
+  readonly tombstones: number
 }
 
 /** The state of a node or backup. It is read before the journal, so that a running node cannot appear to be ahead of it. */
@@ -220,7 +220,7 @@ class JournalScan {
 
   verdictOf(copy: StoreCopy): CopyVerdict {
     const { beginning } = this
-    const { appliedIndex, events, forgettings } = copy
+    const { appliedIndex, events, tombstones } = copy
     if (beginning !== undefined && beginning.store !== copy.store) return 'foreign'
     if (this.#chain !== undefined && this.#chain.appliedIndex.journal !== appliedIndex.journal) {
       const ofJournal = this.#copies.find(
@@ -234,7 +234,7 @@ class JournalScan {
     if (appliedIndex.n + 1 < this.first) return 'behind'
     if (this.#differences.has(copy)) return 'differs'
     const own = this.#extent ?? copy
-    return copy.item > this.n || events > own.events || forgettings > own.forgettings
+    return copy.item > this.n || events > own.events || tombstones > own.tombstones
       ? 'ahead'
       : 'fits'
   }
@@ -261,7 +261,7 @@ class JournalScan {
 }
 
 export const isSameExtent = (one: LogExtent, other: LogExtent): boolean =>
-  one.events === other.events && one.forgettings === other.forgettings
+  one.events === other.events && one.tombstones === other.tombstones
 
 /** Whether a copy's log contradicts a change: it ends within the change, which no log does, or with another last event. */
 function differs({ events, newest }: StoreCopy, end: ChangeEnd): boolean {
@@ -323,7 +323,7 @@ function endOf(change: Uint8Array): ChangeEnd | undefined {
   return {
     firstPosition,
     events: firstPosition + count,
-    forgettings: Number(bytes.readBigUInt64LE(DELETION_EPOCH_AT)) + Number(hasTombstone),
+    tombstones: Number(bytes.readBigUInt64LE(DELETION_EPOCH_AT)) + Number(hasTombstone),
     link: count === 0 ? undefined : bytes.toString('hex', LAST_LINK_AT, STRINGS_AT),
   }
 }

@@ -35,8 +35,7 @@ export const protect = command({
     ...OUTPUT,
   },
   examples: ['tetralog protect data --keys /etc/shop/keys'],
-  notes: `No process may have the store open for writing. Protection cannot be undone, and releases that do
-not support it cannot open the store afterwards.
+  notes: `No process may have the store open for writing. Protection cannot be undone.
 
 Run the command again after an interruption, or to protect the history later.`,
   manual: ['docs/guides/tamper-evidence.md'],

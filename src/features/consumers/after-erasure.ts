@@ -11,11 +11,8 @@ import { ERASED } from './state/erasure.js'
 import { type KeyRecord, keyOf } from './state/key.js'
 import { listKeys, listRecords } from './state/records.js'
 
-/** The store's own messages for a crash, and for a failure without a message. */
-const OWN = /^The (process ended \d+ times while|worker reported a failure without a message)/
-
-const mayQuote = ({ error, isExpiry }: KeyRecord): boolean =>
-  error !== '' && !isExpiry && error !== ERASED && !isProtected(error) && !OWN.test(error)
+const mayQuote = ({ error, isExpiry, isOwnMessage }: KeyRecord): boolean =>
+  error !== '' && !isExpiry && !isOwnMessage && error !== ERASED && !isProtected(error)
 
 /** Yields the dead letters and retries whose message may quote one of the subjects. */
 export async function* plaintextErrors(

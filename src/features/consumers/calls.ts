@@ -2,7 +2,7 @@
 // handlers, and `pull/calls.ts` declares the calls for pull consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
-import type { ConsumerInfo, Parked } from '../../types/index.js'
+import type { ConsumerInfo } from '../../types/index.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import type { Owner } from './state/records.js'
 import type { ConsumerCommit } from './state/saving.js'
@@ -10,7 +10,7 @@ import type { ConsumerCommit } from './state/saving.js'
 export interface HoldRequest {
   readonly name: string
   /** The owner that wants to run the consumer. */
-  readonly holder: Owner
+  readonly owner: Owner
 }
 
 /**
@@ -38,9 +38,6 @@ export const SAVE_CONSUMER: CallDeclaration<OwnerCommit, void> = {
   right: 'append',
   writes: 'checkpoint',
 }
-
-/** `SAVE_CONSUMER` under a newer name. Older writers, which would drop the pages of its queues, reject this name. */
-export const COMMIT_CONSUMER: typeof SAVE_CONSUMER = { ...SAVE_CONSUMER, name: 'commitConsumer' }
 
 /** Returns the time on the writer's clock, which decides when timers are due. */
 export const READ_CLOCK: CallDeclaration<undefined, number> = {
@@ -89,21 +86,12 @@ export const GET_CONSUMERS: CallDeclaration<readonly string[], (ConsumerInfo | u
   ...READ,
   name: 'getConsumers',
   action: 'consumers.list()',
-  since: 4,
 }
 
 /** Makes a running consumer save, so that the caller can read its parked keys from the state log. */
 export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
   ...READ,
   name: 'flushConsumer',
-  action: 'consumers.parked()',
-  since: 4,
-}
-
-/** Returns all parked keys at once. It is used only if the client or the writer is too old for `FLUSH_CONSUMER`. */
-export const LIST_PARKED: CallDeclaration<string, Parked[]> = {
-  ...READ,
-  name: 'listParked',
   action: 'consumers.parked()',
 }
 

@@ -61,7 +61,7 @@ async function isErased(
   if (!isRunning && !(await readSummarizedKeys(state, name, consumer))) return false
   const isRewritten = async ({ key, record }: OutdatedKey): Promise<boolean> => {
     if (!isRunning || !(await askOwner(context, name, key))) return false
-    // An owner of an earlier release may have replied without seeing the deletion.
+    // A reply alone does not prove that the trace is gone.
     const [stored] = await readKeys(state, name, consumer.since, [key])
     return stringifyJson(stored?.[1]) !== stringifyJson(record)
   }
@@ -95,7 +95,7 @@ async function* outdatedKeys(
 
 /**
  * Rewrites the records of a consumer that cannot run meanwhile. Its summary has key names and a message, so it goes if
- * it no longer matches the keys, and the next run rebuilds it. Its holder is revoked in any case, so that this owner
+ * it no longer matches the keys, and the next run rebuilds it. Its owner is revoked in any case, so that it
  * also has to load the records if it reconnects to another writer.
  */
 async function rewrite(
@@ -106,21 +106,21 @@ async function rewrite(
   const { state, owners } = context
   const consumer = await readRecord(state, name)
   if (consumer === undefined) return
-  const restsOn = await state.restsOn('consumer', name)
-  const holder = owners.revoked(name, consumer.holder)
+  const dependsOn = await state.dependsOn('consumer', name)
+  const owner = owners.revoked(name, consumer.owner)
   const save = (fields: Partial<ConsumerRecord>, keys: readonly NewValue[] = []) => {
-    const value = encodeConsumer({ ...consumer, holder, ...fields })
-    return state.commit([...keys, { kind: 'consumer', name, value, restsOn }], tokens)
+    const value = encodeConsumer({ ...consumer, owner, ...fields })
+    return state.commit([...keys, { kind: 'consumer', name, value, dependsOn }], tokens)
   }
   if (!(await readSummarizedKeys(state, name, consumer))) await save({ waiting: undefined })
-  else if (holder !== consumer.holder) await save({})
+  else if (owner !== consumer.owner) await save({})
   let { missed = 0 } = consumer
   for await (const page of outdatedKeys(context, name, consumer)) {
     for (const count of await Promise.all(page.map((one) => expiredOf(context, consumer, one))))
       missed += count
     const keys = page.map(({ key, left }): NewValue => {
       const value = left && encodeKey(left, consumer.since)
-      return { kind: 'waiting', name: keyRecordName(name, key), value, restsOn: -1 }
+      return { kind: 'waiting', name: keyRecordName(name, key), value, dependsOn: -1 }
     })
     await save({ waiting: undefined, missed }, keys)
   }

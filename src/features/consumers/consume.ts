@@ -65,8 +65,8 @@ export async function consume(
     const [resolved] = await Promise.all([present, context.order.settled()])
     const start = session.isRemote ? await pinnedStart(context, resolved) : resolved
     await warnOfRules(context, name, { filters, due: options.due })
-    const holder = newOwner()
-    const job = { context, name, filters, handler, newestDelivery, options, start, holder }
+    const owner = newOwner()
+    const job = { context, name, filters, handler, newestDelivery, options, start, owner }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)
   } catch (error) {
     onEnd()

@@ -1,7 +1,6 @@
 // `store.consumers`: inspects and changes consumers from any process, whether they are running or not. The methods
 // validate their arguments and call the writer, where `managing.ts` does the work.
 
-import { isUnknownCall } from '../../base/error-data.js'
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
 import { pid, randomUUID } from '../../base/platform.js'
 import { boolean, readFields } from '../../base/validate/options.js'
@@ -16,7 +15,6 @@ import {
   FLUSH_CONSUMER,
   GET_CONSUMER,
   GET_CONSUMERS,
-  LIST_PARKED,
   RETRY_PARKED,
   SKIP_PARKED,
 } from './calls.js'
@@ -39,11 +37,6 @@ export function consumersOf(context: StoreContext): Consumers {
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
     withReadableError(session.keys, saved)
-  const savedInfo = async (name: string): Promise<ConsumerInfo | undefined> => {
-    const info = await writer().call(GET_CONSUMER, name)
-    // A writer of an earlier release reports neither timers nor workers.
-    return info && { ...info, scheduled: info.scheduled ?? 0, workers: info.workers ?? [] }
-  }
   return {
     create: async (name, match, options) => createConsumer(context, name, match, options),
     receive: async (name, options) => receiveEvents(context, name, options),
@@ -53,27 +46,18 @@ export function consumersOf(context: StoreContext): Consumers {
       new Listing('consumers', async function* () {
         for await (const page of state.listAll('consumer', '')) {
           const names = page.map(({ name }) => name)
-          const infos = await writer()
-            .call(GET_CONSUMERS, names)
-            .catch((error: unknown) =>
-              isUnknownCall(error) ? Promise.all(names.map(savedInfo)) : Promise.reject(error),
-            )
+          const infos = await writer().call(GET_CONSUMERS, names)
           yield Promise.all(infos.filter((info) => info !== undefined).map(readable))
         }
       }),
     async get(name) {
-      const info = await savedInfo(consumerName(name))
+      const info = await writer().call(GET_CONSUMER, consumerName(name))
       return info && readable(info)
     },
     parked(given) {
       const name = consumerName(given)
       return new Listing(`what '${name}' has parked`, async function* () {
-        try {
-          await writer().call(FLUSH_CONSUMER, name)
-        } catch (error) {
-          if (!isUnknownCall(error)) throw error
-          return void (yield Promise.all((await writer().call(LIST_PARKED, name)).map(readable)))
-        }
+        await writer().call(FLUSH_CONSUMER, name)
         for await (const page of listParked(context, name, await knownRecord(state, name)))
           yield Promise.all(page.map(readable))
       })

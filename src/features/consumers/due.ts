@@ -12,7 +12,7 @@ export interface CheckedDue {
   /** The path of the field that holds the time, such as `['payload', 'endsAt']`. */
   readonly at: readonly string[]
   readonly afterMs: number
-  /** Earlier paths of that field. Absent if there are none, because all releases compare this object as JSON. */
+  /** Earlier paths of that field. Absent if there are none, because this object is compared as JSON with stored ones. */
   readonly formerly?: readonly (readonly string[])[]
 }
 

@@ -2,8 +2,8 @@
 //
 // A handler's error may quote anybody whose data it has read, and saved messages are backed up and replicated. So a store
 // with encryption encrypts every message: with the data key of the only subject whose data the attempt used, or else with
-// a key that the next erasure destroys. The event's data key goes into the latter too, because the erasures of earlier
-// releases destroy only that.
+// a key that the next erasure destroys. The event's data key goes into the latter too, so that erasing its subject
+// destroys the message in any case.
 
 import { createHmac } from 'node:crypto'
 import { within } from '../../base/loop/time.js'
@@ -21,7 +21,7 @@ const ENCRYPTED = 'The message is encrypted, because it may quote personal data.
 export const HOW_TO_READ =
   'To read the message, call consumers.get() or consumers.parked() in a program that has the keys.'
 const ERASED = 'The message was erased with the personal data that it may have quoted.'
-/** What earlier releases save in place of `ERASED`. */
+/** What version 0.2.0 saved in place of `ERASED`. */
 const FORMERLY_ERASED = 'The message was erased with the personal data of its event.'
 const NO_KEY =
   'The message was not saved, because it may quote personal data, and the vault gave no key for it. That needs write access to the vault, without limits.'

@@ -17,7 +17,7 @@ export interface Job {
   readonly pull?: PullRecord
   /** Where the consumer starts, if it is new. */
   readonly start: FollowStart
-  readonly holder: Owner
+  readonly owner: Owner
 }
 
 export type Handler = (event: RecordedEvent, delivery: Delivery) => unknown

@@ -10,23 +10,19 @@ import { positionOf } from '../../log/codec/checkpoint.js'
 import { appendAsWriter } from '../../log/own-append.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Call, Effect } from '../../log/writer.js'
-import type { Parked } from '../../types/index.js'
 import type { AwaitedPosition, HoldRequest, OwnerCommit, ParkedKey, ResetRequest } from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { consumerName } from './options.js'
 import { applyNote, removeHandover } from './ownership/handover.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
-import { listParked, type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
+import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
 import { removeOrphans } from './state/orphans.js'
 import {
   encodeConsumer,
-  encodeKey,
   keyRecordName,
   knownRecord,
   nullIfLost,
-  PLACEHOLDER,
-  PLACEHOLDER_KEY,
   pageName,
   readKeys,
   readRecord,
@@ -37,11 +33,11 @@ import { ConsumerState } from './state/state.js'
 
 export async function hold(
   { owners, pullConsumers }: ConsumerContext,
-  { name, holder }: HoldRequest,
+  { name, owner }: HoldRequest,
   call: OwnerCall,
 ): Promise<void> {
   await pullConsumers.stopIfIdle(name)
-  return owners.hold(consumerName(name), holder, call)
+  return owners.hold(consumerName(name), owner, call)
 }
 
 export function save({ owners }: ConsumerContext, saved: OwnerCommit): Promise<void> {
@@ -75,14 +71,6 @@ export async function awaitPosition(
   )
 }
 
-export async function parked(context: ConsumerContext, name: string): Promise<Parked[]> {
-  await flush(context, name)
-  const all: Parked[] = []
-  const record = await knownRecord(context.state, name)
-  for await (const page of listParked(context, name, record)) all.push(...page)
-  return all
-}
-
 export const retry = (
   context: ConsumerContext,
   parked: ParkedKey<string | undefined>,
@@ -93,13 +81,9 @@ export async function skip(
   context: ConsumerContext,
   parked: ParkedKey,
   effect: Effect,
-  { isRepeated, retry }: Call,
 ): Promise<void> {
   const count = await unpark(context, 'skip', parked, effect)
-  // A client of RPC version 1 sends no retry header. If it repeats the call, its first attempt may have skipped the
-  // event.
-  if (count > 0 ? await hasMovedOn(context, parked, effect) : isRepeated && retry === undefined)
-    return
+  if (count > 0 && (await hasMovedOn(context, parked, effect))) return
   throw invalidArgument(
     'key',
     `is ${describe(parked.key)}, which has no parked event in the consumer '${parked.name}'`,
@@ -166,21 +150,18 @@ export function reset(
       const problem = `is ${describe(name)}, whose checkpoint is in its SQL database: raise its revision to rebuild it`
       throw invalidArgument('name', problem)
     }
-    // An old client has repeated the call without marking it as a repetition, and the reset has already happened.
-    if (old?.since === since) return
     await checkStart(context, start)
     const after = await checkpointOf(context, start)
     // The id makes a repeated call append no second event.
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
     const hasCaughtUp = positionOf(after) >= context.session.native.newest()
-    const holder = context.owners.revoked(name, old?.holder)
+    const owner = context.owners.revoked(name, old?.owner)
     // The new `since` invalidates all records of waiting keys at once.
-    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull, holder })
-    const keys = due ? [[PLACEHOLDER_KEY, encodeKey(PLACEHOLDER, since)] as const] : []
+    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull, owner })
     await effect
       .commit(
-        valuesOf(name, { keys, record, restsOn: await readHead(context.session) }),
+        valuesOf(name, { record, dependsOn: await readHead(context.session) }),
         undefined,
         tokens,
       )
@@ -194,7 +175,7 @@ export function reset(
 export function remove(context: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
   return context.pullConsumers.whileStopped(name, async (tokens) => {
     if ((await readRecord(context.state, name).catch(nullIfLost)) === undefined) return false
-    await effect.commit([{ kind: 'consumer', name, value: undefined, restsOn: -1 }], true, tokens)
+    await effect.commit([{ kind: 'consumer', name, value: undefined, dependsOn: -1 }], true, tokens)
     await removeLeftovers(context, name, undefined)
     return true
   })
@@ -210,9 +191,8 @@ async function selectParked(
   context: ConsumerContext,
   { name, key }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
-  // An owner of an earlier release keeps parked keys without a record, if their events were deleted. Its current time
-  // covers those.
-  let parkedUpTo = (await context.owners.ask(name, 'saved'))?.value ?? Number.MIN_SAFE_INTEGER
+  await flush(context, name)
+  let parkedUpTo = Number.MIN_SAFE_INTEGER
   let [count, position]: [number, number | undefined] = [0, undefined]
   for await (const page of parkedKeys(context, name, await knownRecord(context.state, name), key)) {
     count += page.length
@@ -231,13 +211,13 @@ function changeStopped(
 ): Promise<void> {
   return context.owners.whileStopped(name, async (tokens) => {
     const stored = await knownRecord(context.state, name)
-    const record = { ...stored, holder: context.owners.revoked(name, stored.holder) }
+    const record = { ...stored, owner: context.owners.revoked(name, stored.owner) }
     const state = ConsumerState.ofStopped(context, name, record, (saved) =>
       context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
     )
     await state.restore()
     // Otherwise the next writer would let a disconnected owner continue from its outdated memory.
-    if (record.holder !== stored.holder) await state.save('always')
+    if (record.owner !== stored.owner) await state.save('always')
     await change(state)
   })
 }

@@ -88,7 +88,7 @@ export async function retryParked(
       }
     })
   }
-  // The writer counted the actual records. If our count differs, an earlier release changed them while the consumer was
+  // The writer counted the actual records. If our count differs, version 0.1.0 changed them while the consumer was
   // stopped.
   if (key === undefined && waiting.hasEvicted && only?.count !== waiting.parked)
     await waiting.reindex()

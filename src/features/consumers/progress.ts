@@ -4,7 +4,7 @@ import type { DueEntry, DueQueue } from '../../log/state/due-queue.js'
 import type { WorkerInfo } from '../../types/index.js'
 import type { WaitingSummary } from './state/records.js'
 
-/** What an owner reports to the writer. Owners of earlier releases omit the optional fields. */
+/** What an owner reports to the writer. */
 export interface OwnerProgress {
   readonly position: number
   /** Every event up to this position is done, parked, or counted in `overdue`. */

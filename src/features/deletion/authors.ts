@@ -1,5 +1,5 @@
-// Records which token made a deletion. The author is a separate value in the state log, so that earlier releases can
-// still read the tombstone. It is written first, so a crash may leave an author without a deletion, but never the
+// Records which token made a deletion. The author is a separate value in the state log, because a tombstone has no
+// field for it. It is written first, so a crash may leave an author without a deletion, but never the
 // reverse.
 import {
   fromNative,
@@ -14,7 +14,7 @@ import type { StoreContext } from '../../log/context.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { FencingToken, Writer } from '../../log/writer.js'
 import type { Deleted, Deletion } from '../../types/index.js'
-import { DELETE, DELETE_V2, type Removal } from './calls.js'
+import { DELETE, type Removal } from './calls.js'
 
 const AUTHORS = 'deletion/'
 
@@ -23,8 +23,8 @@ export function withAuthor(context: StoreContext, by: string | undefined): Store
   const writer: Writer = {
     isOverRpc: context.writer.isOverRpc,
     call: (declared, args, call) =>
-      declared.name === DELETE.name || declared.name === DELETE_V2.name
-        ? (context.writer.call(DELETE_V2, { ...(args as Removal), by }, call as never) as never)
+      declared.name === DELETE.name
+        ? (context.writer.call(DELETE, { ...(args as Removal), by }, call as never) as never)
         : context.writer.call(declared, args, call),
     beginClosing: () => context.writer.beginClosing(),
     close: () => context.writer.close(),
@@ -43,7 +43,7 @@ export async function recordingAuthor(
   const uuid = readUuid(id, 0)
   const name = AUTHORS + uuid
   const set = (value: Uint8Array | undefined): Promise<void> =>
-    state.commit([{ kind: 'node', name, value, restsOn: -1 }], fencingTokens)
+    state.commit([{ kind: 'node', name, value, dependsOn: -1 }], fencingTokens)
   const isStored = async (): Promise<boolean> => (await session.addon.decision(id, false)) !== null
   // A failure is ignored, because an author without a deletion is never shown.
   const dropIfUnused = (): Promise<void> =>

@@ -1,5 +1,5 @@
 // Resolves the ids in a deletion's filters, so that each identifies one event although ids are unique only within an
-// entity. The calling process does this, so that it works with a writer of any release.
+// entity.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'

@@ -22,7 +22,7 @@ const ADMIN_WRITE = { right: 'admin', lasts: 'long', writes: 'once' } as const
 
 export const DELETE: CallDeclaration<Removal, Deleted> = {
   ...ADMIN_WRITE,
-  name: 'forget',
+  name: 'delete',
   action: 'delete() or redact()',
   appendsOf: ({ append }) => append,
   decides: true,
@@ -30,39 +30,26 @@ export const DELETE: CallDeclaration<Removal, Deleted> = {
 }
 
 export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
-  name: 'wouldForget',
+  name: 'deleteDryRun',
   action: 'A dry run of delete() or redact()',
   right: 'read',
   lasts: 'long',
   decides: true,
 }
 
-/**
- * The variants for a removal with `tags` or `by`. They have new names so that an older writer rejects them. It would
- * otherwise ignore those fields, and redact whole payloads instead of tags.
- */
-export const DELETE_V2: typeof DELETE = { ...DELETE, name: 'delete2' }
-export const DELETE_V2_DRY_RUN: typeof DELETE = { ...DELETE_DRY_RUN, name: 'delete2DryRun' }
-
 /** Takes the id of a deletion or redaction. */
 export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
   ...ADMIN_WRITE,
-  name: 'unforget',
+  name: 'undelete',
   action: 'undelete()',
   decides: true,
   hides: true,
 }
 
-/**
- * The argument of a compaction: a boolean for `dryRun`, or an object to rekey. Older releases do not understand the
- * object, so it is sent only to the writer of a protected store.
- */
-export type Compaction = boolean | Rekeying
-
-interface Rekeying {
-  readonly rekey: true
+export interface Compaction {
+  readonly rekey: boolean
   readonly dryRun: boolean
-  /** The id of the caller's first key, if it has keys. */
+  /** For a rekeying, the id of the caller's first key, if it has keys. */
   readonly keyId: string | undefined
 }
 

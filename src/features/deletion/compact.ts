@@ -39,7 +39,7 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
     if (rekey && (await readStats(context)).integrity === undefined) {
       throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
     }
-    const compaction = rekey ? { rekey, dryRun, keyId: firstKeyId(context) } : dryRun
+    const compaction = { rekey, dryRun, keyId: rekey ? firstKeyId(context) : undefined }
     const compacted = await withProgress(signal, report, (call) =>
       writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
     )
@@ -58,14 +58,10 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
 /** The writer's side of `compact()`. */
 export async function compactHere(
   context: DeletionContext,
-  compaction: Compaction,
+  { rekey, dryRun, keyId: wanted }: Compaction,
   call: Call<Progress>,
 ): Promise<Compacted> {
-  const [what, dryRun] =
-    typeof compaction === 'boolean'
-      ? (['all', compaction] as const)
-      : (['rekey', compaction.dryRun] as const)
-  const wanted = typeof compaction === 'boolean' ? undefined : compaction.keyId
+  const what = rekey ? 'rekey' : 'all'
   if (wanted !== undefined && wanted !== firstKeyId(context)) {
     const message = `The process that writes the store has another first key, so nothing was rewritten: restart it with the key ${wanted} first.`
     throw keyError('unknown', message)

@@ -9,13 +9,4 @@ import type { RetentionRules } from './retention.js'
  */
 export interface DeletionContext extends ConsumerContext, FoldContext {
   readonly retention: RetentionRules
-  readonly cluster?: FoldContext['cluster'] & {
-    readonly members: { readonly id: string; readonly reports: ReadonlyMap<string, NodeReport> }
-  }
-}
-
-interface NodeReport {
-  readonly host: string
-  readonly isClosed?: true | undefined
-  readonly redactsTags?: true
 }

@@ -7,7 +7,6 @@
 // design.
 
 import { stat } from 'node:fs/promises'
-import { fromData } from '../../base/error-data.js'
 import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { parseJson, randomUUID } from '../../base/platform.js'
@@ -37,14 +36,7 @@ import type { Deleted } from '../../types/index.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
 import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
-import {
-  DELETE,
-  DELETE_DRY_RUN,
-  DELETE_V2,
-  DELETE_V2_DRY_RUN,
-  type Removal,
-  UNDELETE,
-} from './calls.js'
+import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
 import type { DeletionContext } from './context.js'
 import { reportLosses } from './loss-warning.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
@@ -141,8 +133,6 @@ async function hide(
   // The last position is fixed before the call is sent, so that neither a retry nor a delayed first attempt hides later
   // events.
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
-  const [real, dry] =
-    parts.tags === undefined ? [DELETE, DELETE_DRY_RUN] : [DELETE_V2, DELETE_V2_DRY_RUN]
   const resolve = async (asOf: number | undefined) => {
     const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
     await refuseIfEventsMissed(session, mixed, window)
@@ -171,7 +161,7 @@ async function hide(
     const id = uuidBytes(randomUUID())
     const removal = { spec: new Uint8Array(spec), ...parts, append: dryRun ? null : append, id }
     session.refuseIfClosed()
-    const deleted = await writer.call(dryRun ? dry : real, removal, { signal })
+    const deleted = await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
     reportLosses(context, deleted, dryRun)
     return deleted
   }
@@ -212,7 +202,6 @@ export async function deleteHere(
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
-  if (stored === null && removal.tags !== undefined) refuseOlderNodes(context)
   const { history } = context.queue.declarations
   if (stored === null && !dryRun) refusePlaintext(append, history, addon)
   let read = addon.read(spec)
@@ -245,15 +234,6 @@ export function dryRunHere(
   call: Call,
 ): Promise<Deleted> {
   return deleteHere(context, { ...removal, append: null }, { fencingTokens: [] }, call)
-}
-
-/** Refuses to redact tags while a node runs an older release, which would stop at the tombstone. */
-function refuseOlderNodes({ cluster }: DeletionContext): void {
-  for (const [id, { host, isClosed, redactsTags }] of cluster?.members.reports ?? []) {
-    if (redactsTags || isClosed || id === cluster?.members.id) continue
-    const message = `The node ${id} on ${host} runs an older version, which cannot redact tags: upgrade or remove it.`
-    throw fromData({ code: 'ERR_FORMAT', message, path: '' })
-  }
 }
 
 /** Reverses a deletion or redaction. */

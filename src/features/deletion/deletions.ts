@@ -50,10 +50,7 @@ function decodeDeletions(bytes: Uint8Array): DecodedBatch<Deletion> {
   return { ...header, items: (from, to) => deletions.slice(from, to) }
 }
 
-/**
- * Decodes what each deletion covers, in the format of the engine's `query/deletions.rs`. Older servers do not send this
- * part.
- */
+/** Decodes what each deletion covers, in the format of the engine's `query/deletions.rs`. */
 class Extents {
   readonly #bytes: Buffer
   #at: number
@@ -64,7 +61,6 @@ class Extents {
   }
 
   next(kind: Deletion['kind']): Extent {
-    if (this.#at >= this.#bytes.length) return {}
     const firstPosition = this.#take(8).readDoubleLE()
     const lastPosition = this.#take(8).readDoubleLE()
     const tags = this.#count()

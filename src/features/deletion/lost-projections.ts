@@ -4,10 +4,9 @@
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { querySpec } from '../../log/read/spec.js'
-import { decodeRecord } from '../../log/state/records.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
-import type { StateRecord } from '../folds/state-records.js'
+import { decodeStateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
 /** Returns the headers of the projections' valid saved states that are the only record of expired events. */
@@ -19,7 +18,7 @@ export async function projectionsAtRisk({
   if (!session.native.hasExpired) return heads
   for await (const page of state.list('model', STATES_OF_QUERIES)) {
     for (const { name, value } of page) {
-      if ((decodeRecord(value) as StateRecord).model?.hidden === undefined) continue
+      if (decodeStateRecord(value).projection?.hidden === undefined) continue
       const saved = await state.get('snapshot', name)
       const head = saved && decodeHead(saved)
       if (head !== undefined && !(await isOutdated(session, head, undefined))) heads.push(head)

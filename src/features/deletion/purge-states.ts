@@ -104,11 +104,11 @@ export async function removeOutdatedStates(
       if (await state.replace('snapshot', name, value, undefined))
         return removeParts(state, name as StateKey, head.parts)
     } else {
-      const { forgettings = 0 } = head
-      const epoch = entity === undefined ? Math.max(forgettings, deletionEpoch) : forgettings
+      const { deletionEpoch = 0 } = head
+      const epoch = entity === undefined ? Math.max(deletionEpoch, deletionEpoch) : deletionEpoch
       // A state of an earlier release gets a portable head, so that any runtime can check whether it is outdated.
       const needsHead = !hasPortableHead(value) && mayAddHead(name)
-      if (dryRun || (epoch === forgettings && !needsHead)) return
+      if (dryRun || (epoch === deletionEpoch && !needsHead)) return
       if (await state.replace('snapshot', name, value, renewedState(value, head, epoch))) return
     }
     // The value changed. A concurrent compaction may have renewed it to an earlier epoch, so examine it again.
@@ -135,10 +135,10 @@ async function refuseIfNeeded(
   key: string,
   state: UnreadableState,
 ): Promise<void> {
-  const { model, usedAt = 0 } = (await projections.records.read(key as StateKey)) ?? {}
-  if (model?.hidden === undefined || usedAt + MAX_IDLE_MS <= time.now()) return
+  const { projection, usedAt = 0 } = (await projections.records.read(key as StateKey)) ?? {}
+  if (projection?.hidden === undefined || usedAt + MAX_IDLE_MS <= time.now()) return
   const advice = 'nothing was purged, so compact once with that runtime as the writer'
-  throw stateUnreadable(state, model.hidden.entity, model.hidden.version, advice)
+  throw stateUnreadable(state, projection.hidden.entity, projection.hidden.version, advice)
 }
 
 /**
@@ -196,7 +196,7 @@ async function removeCachedQueries(
     // The name of a part is its state's key, which ends with a NUL, plus a suffix.
     const key = plainKeyOf(name.slice(0, name.lastIndexOf('\0') + 1) as StateKey)
     const filters = filtersInName(name)
-    if (known.get(key)?.model !== undefined) continue
+    if (known.get(key)?.projection !== undefined) continue
     if (filters !== undefined) {
       // If the query still has visible events, its state may be the only record of expired ones. The state is then
       // removed only for an erased term, and not for a value that no event has ever had.

@@ -34,7 +34,6 @@ export function retentionRule(value: unknown): CheckedRule {
   }
   const filters = matchFilters(match, 'rule.match')
   refuseRoundedNumbers(filters, 'rule.match')
-  // An earlier release would ignore the ids in such a rule, and expire far more events.
   if (filters.some(({ id }) => id !== undefined)) {
     throw invalidArgument('rule.match', 'cannot name ids: delete() those events instead')
   }

@@ -211,7 +211,7 @@ export class RetentionRules {
 
   /**
    * In a protected store, writes an anchor for the rules to the event log, so that a rollback of the state log is
-   * detected. An earlier release or a crash may have left the rules without one. See docs/internals/state.md.
+   * detected. A crash or version 0.1.0 may have left the rules without one. See docs/internals/state.md.
    */
   async anchor(): Promise<void> {
     await this.#session.addon.anchorRules()

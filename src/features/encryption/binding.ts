@@ -5,7 +5,6 @@
 // store without that record, such as one from an earlier release, is checked by trying the vault's keys on its newest
 // encrypted events.
 
-import { isUnknownCall } from '../../base/error-data.js'
 import { isWriterUnavailable, keyError } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import type { StoreContext } from '../../log/context.js'
@@ -31,8 +30,6 @@ export class VaultBinding {
   #binding: Binding | undefined
   /** Whether the vault has passed the comparison with the store's encrypted events. */
   #matchesEvents = false
-  /** False if the server runs an earlier release, which cannot store a binding. */
-  #isSupported = true
   /**
    * Functions that throw if either log was replaced since the verification, as by a restore. Undefined until the vault
    * is verified.
@@ -96,9 +93,7 @@ export class VaultBinding {
 
   /** Returns the binding that is stored now. */
   async read(): Promise<Binding | undefined> {
-    return this.#isSupported
-      ? this.#store.writer.call(READ_BINDING, this.#vault.store.info.id)
-      : undefined
+    return this.#store.writer.call(READ_BINDING, this.#vault.store.info.id)
   }
 
   /** Whether the stored binding names this vault, and this copy of the vault has reached the binding's checkpoint. */
@@ -127,7 +122,7 @@ export class VaultBinding {
 
   get #mayRecord(): boolean {
     const { info, permission, isLimited } = this.#store
-    if (!this.#isSupported || info.readOnly || permission?.() === 'read') return false
+    if (info.readOnly || permission?.() === 'read') return false
     // A tenant may have a vault of its own, so a limited token must not create the store's binding.
     return !isLimited || this.#binding !== undefined
   }
@@ -143,16 +138,10 @@ export class VaultBinding {
 
   async #verify(): Promise<void> {
     if (this.#isVerified) return
-    const { session, info } = this.#vault.store
+    const { session } = this.#vault.store
     const logChecks = [session.pinLog(), this.#store.session.pinLog()]
     this.#matchesEvents = false
-    this.#isSupported = true
-    const binding = await this.#store.writer.call(READ_BINDING, info.id).catch((error: unknown) => {
-      if (!isUnknownCall(error)) throw error
-      this.#isSupported = false
-      return undefined
-    })
-    await this.#adopt(binding)
+    await this.#adopt(await this.read())
     this.#logChecks = logChecks
   }
 

@@ -16,7 +16,6 @@ export const READ_BINDING: CallDeclaration<string, Binding | undefined> = {
   name: 'readBinding',
   action: 'Using the vault',
   right: 'read',
-  since: 4,
 }
 
 export interface BindingChange {
@@ -32,7 +31,6 @@ export const BIND_VAULT: CallDeclaration<BindingChange, Binding> = {
   right: 'append',
   writes: 'checkpoint',
   decides: true,
-  since: 4,
 }
 
 /** Like `BIND_VAULT`, but accepts any vault and any checkpoint. */

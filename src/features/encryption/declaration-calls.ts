@@ -8,11 +8,6 @@ export const ARGUMENT = 'options.encryption.personal'
 
 export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
-  /**
-   * Whether the caller checks all stored events when it declares a fact again, and records each field that was clear
-   * before it encrypts it. Earlier releases do neither.
-   */
-  readonly isChecked?: boolean
   /** The history's `checkEpoch` when the check began that has found `clear`. */
   readonly checkEpoch?: number
 }
@@ -23,7 +18,6 @@ export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {
   right: 'append',
   writes: 'checkpoint',
   decides: true,
-  since: 7,
 }
 
 /**
@@ -70,7 +64,6 @@ export const READ_ENCRYPTED_RANGES: CallDeclaration<Protection, readonly Positio
   name: 'readEncryptedRanges',
   action: 'erase()',
   right: 'read',
-  since: 7,
 }
 
 export const ADD_ENCRYPTED_RANGES: CallDeclaration<EncryptedRanges, void> = {
@@ -78,5 +71,4 @@ export const ADD_ENCRYPTED_RANGES: CallDeclaration<EncryptedRanges, void> = {
   action: 'erase()',
   right: 'append',
   writes: 'checkpoint',
-  since: 7,
 }

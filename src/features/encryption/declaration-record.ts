@@ -102,12 +102,7 @@ export class DeclarationRecord {
     })
   }
 
-  async declare({
-    facts: given,
-    isChecked,
-    checkEpoch,
-    ...findings
-  }: DeclareRequest): Promise<void> {
+  async declare({ facts: given, checkEpoch, ...findings }: DeclareRequest): Promise<void> {
     for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked', 'outdated'] as const) {
       const fields = findings[kind] ?? []
       if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
@@ -117,7 +112,7 @@ export class DeclarationRecord {
     await this.#change(
       (history) =>
         history
-          .declaring(facts, isChecked === true)
+          .declaring(facts)
           .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
@@ -183,7 +178,7 @@ export class DeclarationRecord {
           throw limitExceeded(ARGUMENT, 'bytes', MAX_BYTES, value.length)
         try {
           const present = text === '' ? undefined : Buffer.from(text)
-          await commit(present?.equals(value) ? [] : [{ ...own, value, restsOn: -1 }], [
+          await commit(present?.equals(value) ? [] : [{ ...own, value, dependsOn: -1 }], [
             { ...own, value: present },
           ])
           return await this.reload()

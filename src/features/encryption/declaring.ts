@@ -1,10 +1,8 @@
 // Records a process's declaration of personal data in the store, and implements `store.stopEncrypting()`.
 
-import { isUnknownCall } from '../../base/error-data.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { wellFormed } from '../../base/validate/text.js'
-import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
@@ -32,7 +30,7 @@ interface Check {
 /**
  * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
  * disk is full or its journal is unavailable, so such a failure is only reported and retried. The declaration is
- * recorded again if a later writer lacks it, as after a restore or an upgrade.
+ * recorded again if a later writer lacks it, as after a restore.
  */
 export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   const {
@@ -62,7 +60,7 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   const record = async (): Promise<number> => {
     const { history } = declarations
     try {
-      if (!needsRecheck && history.declaring(own, true) === history) return Number.POSITIVE_INFINITY
+      if (!needsRecheck && history.declaring(own) === history) return Number.POSITIVE_INFINITY
       await checkTightening(store)
       checked ??= {
         head: await newestPosition(session),
@@ -71,9 +69,9 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
       }
       const { head, deletionEpoch, findings } = checked
       const facts = Object.fromEntries(own)
-      await writer.call(DECLARE_PERSONAL, { facts, ...findings, isChecked: true })
+      await writer.call(DECLARE_PERSONAL, { facts, ...findings })
       // Another process may have appended during the check, and ended before it learnt of this version.
-      const { assumedClear } = history.declaring(own, true).withFindings(findings)
+      const { assumedClear } = history.declaring(own).withFindings(findings)
       const added = without(assumedClear, history.assumedClear)
       if (added.length > 0 && (await newestPosition(session)) > head)
         await checkLateEvents(store, added)
@@ -84,12 +82,7 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
       needsRecheck = false
     } catch (error) {
       if (session.closed) task.stop()
-      else if (!isUnknownCall(error)) throw error
-      else
-        warn(
-          CODE,
-          'The store is written by an earlier release, which cannot remember a declaration of personal data. Until you upgrade it, give every process the same one.',
-        )
+      else throw error
     }
     return Number.POSITIVE_INFINITY
   }
@@ -112,10 +105,7 @@ function recordContestedFields(store: StoreContext): void {
     const [[fact, field], { history }] = [found, queue.declarations]
     const newest = history.versionsOf(fact).at(-1)
     if (newest !== undefined && !clearNames(newest).includes(field))
-      return writer.call(ENCRYPT_DROPPED, found).catch((error: unknown) => {
-        // An earlier release cannot record it. That is harmless as long as no filter relies on the record.
-        if (!isUnknownCall(error) || history.trackedFieldsOf(fact).includes(field)) throw error
-      })
+      return writer.call(ENCRYPT_DROPPED, found)
     if (maySaveState) {
       await checkFirstEncrypted(store, found)
       return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })

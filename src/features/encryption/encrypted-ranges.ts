@@ -1,6 +1,6 @@
 // The writer's record of where a personal fact has no plaintext, so that `erase()` need not read those ranges.
 //
-// The position of a declaration cannot tell that, because an earlier release or a lagging node may store plaintext
+// The position of a declaration cannot tell that, because a lagging node or a release before 0.3.0 may have stored plaintext
 // after it. So a range is recorded only if this writer has checked every append in it, or an erasure has read it.
 
 import { isDeepStrictEqual } from 'node:util'
@@ -17,7 +17,7 @@ const PREFIX = 'encrypted/'
 export const MAX_RANGES = 64
 
 interface StoredRanges extends EncryptedRanges {
-  /** The ranges that satisfy `includesCopies`. An earlier release drops this member when it saves the record. */
+  /** The ranges that satisfy `includesCopies`. */
   readonly withoutCopies?: readonly PositionRange[]
 }
 
@@ -99,7 +99,7 @@ export class EncryptedRangesRecord {
       kind: 'node',
       name: PREFIX + protection.fact,
       value: encodeRecord({ ...protection, ranges, withoutCopies } satisfies StoredRanges),
-      restsOn: union([...ranges, ...withoutCopies]).at(-1)?.[1] ?? -1,
+      dependsOn: union([...ranges, ...withoutCopies]).at(-1)?.[1] ?? -1,
     })
   }
 

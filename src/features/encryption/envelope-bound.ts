@@ -1,6 +1,5 @@
 // Finds out whether a store has encrypted events, and up to which position.
 
-import { isUnknownCall } from '../../base/error-data.js'
 import { fromNative } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import { readHead } from '../../log/read/single-events.js'
@@ -10,13 +9,12 @@ export const ENVELOPE_BOUND: CallDeclaration<undefined, number> = {
   name: 'envelopeBound',
   action: 'Looking for encrypted events',
   right: 'read',
-  since: 4,
   lasts: 'long',
 }
 
 /**
  * Returns a position at or after the newest encrypted event, even a deleted one, or -1 if there is none. Returns
- * undefined for a limited token, and for a server of an earlier release.
+ * undefined for a limited token.
  *
  * Content types are not indexed, so the engine reads segments from the newest backwards until one has such an event. In
  * a store without any, it reads them all. It skips segments that an earlier call, a backup or a verification has read
@@ -25,9 +23,7 @@ export const ENVELOPE_BOUND: CallDeclaration<undefined, number> = {
 export async function newestEnvelopeBound(context: StoreContext): Promise<number | undefined> {
   if (context.isLimited) return undefined
   if (!context.session.isRemote) return envelopeBoundHere(context)
-  return context.writer
-    .call(ENVELOPE_BOUND, undefined)
-    .catch((error: unknown) => (isUnknownCall(error) ? undefined : Promise.reject(error)))
+  return context.writer.call(ENVELOPE_BOUND, undefined)
 }
 
 /** Runs the search in a process that has the store's files. */

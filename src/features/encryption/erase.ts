@@ -1,13 +1,8 @@
 // Implements `store.erase()` and `store.rewrap()`.
 
 import { describe, isRecord } from '../../base/describe.js'
-import { fromData, isUnknownCall } from '../../base/error-data.js'
-import {
-  CodedError,
-  forbiddenIfLimited,
-  invalidArgument,
-  limitExceeded,
-} from '../../base/errors.js'
+import { fromData } from '../../base/error-data.js'
+import { CodedError, invalidArgument, limitExceeded } from '../../base/errors.js'
 import { ERASURE_TAG } from '../../base/index-tags.js'
 import { MAX_TAGS } from '../../base/limits.js'
 import { demand } from '../../base/permissions.js'
@@ -121,11 +116,7 @@ async function checkLimits(
       subjects: subjects.slice(at, at + MAX_CHECKED),
       events: names.slice(at, at + MAX_CHECKED),
     }
-    await writer.call(CHECK_ERASURE, part).catch((error: unknown) => {
-      throw isUnknownCall(error)
-        ? forbiddenIfLimited('On a server of an earlier release, erase()', 'read')
-        : error
-    })
+    await writer.call(CHECK_ERASURE, part)
   }
 }
 

@@ -2,7 +2,6 @@
 // has run and found nothing. So a check that fails, or that a token or a server does not allow, also adds a reason.
 
 import { messageOf } from '../../base/describe.js'
-import { isUnknownCall } from '../../base/error-data.js'
 import { hasCode } from '../../base/errors.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
@@ -92,11 +91,6 @@ class Reasons {
       return true
     } catch (error) {
       if (hasCode(error, 'ERR_FORBIDDEN')) this.addLimitedToken()
-      else if (isUnknownCall(error))
-        this.add(
-          'unchecked',
-          `A process of an earlier release is the writer, so erase() could not check ${what}. Upgrade it, and call erase() again.`,
-        )
       else {
         const message = `erase() could not check ${what}. Call it again when this is resolved: ${messageOf(error)}`
         this.addAndWarn({ code: 'unchecked', message })

@@ -1,7 +1,6 @@
 // Checks the events that the check of a new clear field (loosening.ts) could not see, because they were stored later.
 // The writer does the same for undeleted events, in undeletions.ts.
 
-import { isUnknownCall } from '../../base/error-data.js'
 import { afterAppend } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FactField } from '../../log/personal/read/declaration-history.js'
@@ -46,9 +45,7 @@ export async function whileImporting<T>(store: StoreContext, work: () => Promise
     await outdateChecks().catch(() => {})
     throw error
   })
-  await outdateChecks().catch(
-    (error: unknown) => isUnknownCall(error) || Promise.reject(afterAppend(error)),
-  )
+  await outdateChecks().catch((error: unknown) => Promise.reject(afterAppend(error)))
   return result
 }
 

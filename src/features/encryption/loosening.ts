@@ -67,7 +67,7 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
       findings[found].push(...names.map((name) => [fact, name] as const))
     }
   }
-  const tracked = fieldsToRecheck(history.declaring(own, true).withFindings(findings), own)
+  const tracked = fieldsToRecheck(history.declaring(own).withFindings(findings), own)
   for (const [fact, field] of tracked) {
     const found = await checkNewest(session, fact, [field]).catch(() => 'unchecked' as const)
     if (found !== 'clear') findings[found].push([fact, field])
@@ -160,8 +160,6 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
         [found ? 'encrypted' : 'clear']: [one],
         checkEpoch,
       })
-      if (isUnchecked(one) && declarations.history.checkEpoch === checkEpoch)
-        throw new Error('The writer runs an earlier release, which cannot record the result.')
       if (found) warnOfLoosened(one)
     } catch (error) {
       if (session.closed) task.stop()

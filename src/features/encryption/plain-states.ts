@@ -148,7 +148,7 @@ export class PlainStates {
   ): Promise<boolean> {
     const { session, writer } = this.#store
     if (entity === undefined || (await isOutdated(session, head, entity))) return false
-    if (!(await isOutdated(session, { ...head, forgettings: 0 }, entity))) return false
+    if (!(await isOutdated(session, { ...head, deletionEpoch: 0 }, entity))) return false
     const { lostStates = [] } = await writer.call(DELETE_DRY_RUN, {
       // Select the entity's stream, because a query would not find its purged events.
       spec: new Uint8Array(streamSpec(entity, { asOf }, undefined)),

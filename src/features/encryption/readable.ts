@@ -2,7 +2,6 @@
 // field in the clear, or are encrypted under another subject's key.
 
 import { isRecord } from '../../base/describe.js'
-import { isUnknownCall } from '../../base/error-data.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
@@ -187,9 +186,7 @@ export class ReadableSearch {
 
   async #encryptedRanges(protection: Protection): Promise<readonly PositionRange[]> {
     if (this.#store.isLimited) return []
-    return this.#store.writer
-      .call(READ_ENCRYPTED_RANGES, protection)
-      .catch((error: unknown) => (isUnknownCall(error) ? [] : Promise.reject(error)))
+    return this.#store.writer.call(READ_ENCRYPTED_RANGES, protection)
   }
 
   #isAmong(subjects: readonly string[]): boolean {

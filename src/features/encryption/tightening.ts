@@ -21,7 +21,7 @@ type SavedFilters = readonly [owner: string, filters: readonly CheckedFilter[]]
 export async function checkTightening(store: StoreContext): Promise<void> {
   const { own, history } = store.queue.declarations
   if (history.includes(own)) return
-  await refuseBrokenFilters(store, history, new PersonalData(own, history.declaring(own, true)))
+  await refuseBrokenFilters(store, history, new PersonalData(own, history.declaring(own)))
 }
 
 /** Rejects if a saved filter would miss the first event that has this field encrypted. */

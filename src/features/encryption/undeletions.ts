@@ -24,7 +24,7 @@ export async function fieldsChangedSince(
 ): Promise<FactField[]> {
   const changed: FactField[] = []
   for (const field of fields) {
-    const events = { filters: [{ fact: [field[0]] }], version: head, forgettings: epoch }
+    const events = { filters: [{ fact: [field[0]] }], version: head, deletionEpoch: epoch }
     if (await isOutdated(session, events, undefined, true)) changed.push(field)
   }
   return changed

@@ -2,7 +2,6 @@
 // or marks the subject as erased. Features reach it only through `gate.ts`.
 
 import { isDeepStrictEqual } from 'node:util'
-import { isUnknownCall } from '../../base/error-data.js'
 import { CodedError, hasCode, invalidArgument, keyError } from '../../base/errors.js'
 import { KEY_BYTES, type KeyRing } from '../../base/secrets.js'
 import { syncStore } from '../../log/close.js'
@@ -140,10 +139,7 @@ export class Vault {
 
   /** Whether this store is itself bound to a vault, which means that it is not a vault. */
   async hasOwnVault(): Promise<boolean> {
-    const binding = await this.store.writer.call(READ_BINDING, '').catch((error: unknown) => {
-      if (!isUnknownCall(error)) throw error
-    })
-    return binding !== undefined
+    return (await this.store.writer.call(READ_BINDING, '')) !== undefined
   }
 
   async hasReached(checkpoint: Checkpoint): Promise<boolean> {

@@ -68,7 +68,7 @@ export class ProjectionLease {
     const text = `The projection '${name}' cannot save its status, and keeps trying.`
     this.#task = new Task({ backoff: [0, 0], warning: longWait(text) })
     this.#ownership = new Ownership({
-      ...{ context, name, holder: this.#owner },
+      ...{ context, name, owner: this.#owner },
       prepare: (lost) => this.#prepare(lost),
       onChange: (left) => {
         // A compaction may have taken the lease, because the message quotes a deleted event.
@@ -156,7 +156,7 @@ export class ProjectionLease {
       order: 'log',
       since: this.name,
       missed: this.missed,
-      holder: this.#context.writer.isOverRpc && !isLast ? this.#owner : undefined,
+      owner: this.#context.writer.isOverRpc && !isLast ? this.#owner : undefined,
       waiting: { unfinished, parked: 0, first: undefined, newest, successes: 0, index: undefined },
     }
   }
@@ -169,7 +169,7 @@ export class ProjectionLease {
       if (!(this.isHeld || which)) return
       const { name } = this
       const { holding } = this.#owner
-      const saved = { name, holding, record: encodeConsumer(record), restsOn: -1 }
+      const saved = { name, holding, record: encodeConsumer(record), dependsOn: -1 }
       await this.#context.writer.call(SAVE_CONSUMER, saved)
       this.#saved = text
       this.#task.succeeded()

@@ -74,8 +74,7 @@ export class MatchChanges {
   async claim(isActive: boolean): Promise<boolean> {
     const tables = this.#tables
     const { match } = tables
-    // An earlier release removes the signature with each commit, so signing once is enough.
-    const mustSign = match !== this.#own && (!this.#hasClaimed || (isActive && match !== undefined))
+    const mustSign = match !== this.#own && (!this.#hasClaimed || isActive)
     if (mustSign) {
       const checkpoint = await tables.sign(match, this.#own)
       if (checkpoint === undefined) return true

@@ -1,17 +1,17 @@
-// Declares the writer calls for snapshots of folds and for projections. The RPC names and stored records call a
-// projection a "model", and must stay that way for compatibility.
+// Declares the writer calls for snapshots of folds and for projections.
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { CopiedState, StateKey } from '../../log/state/saved-states.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
+import type { RequestOutcome } from './request-outcome.js'
 
 export interface EncodedState {
   readonly key: StateKey
   readonly fold: string
   readonly bytes: Uint8Array
   /** The position of the newest event that the state depends on. */
-  readonly restsOn: number
-  /** When the caller opened its store. Older releases do not send it. */
-  readonly openedAt?: number
+  readonly dependsOn: number
+  /** When the caller opened its store. */
+  readonly openedAt: number
 }
 
 export const SAVE_STATE: CallDeclaration<EncodedState, void> = {
@@ -33,7 +33,7 @@ export const RUN_PROJECTION: CallDeclaration<
   void,
   Call<ProjectionRequest, ProjectionReply>
 > = {
-  name: 'runModel',
+  name: 'runProjection',
   action: 'project()',
   right: 'append',
   lasts: 'long-lived',
@@ -46,8 +46,8 @@ export interface ProjectionStart {
   readonly filters: readonly CheckedFilter[]
   readonly position: number
   readonly partial: boolean
-  /** The newest saved position that the caller knew of before it read the state. Older releases do not send it. */
-  readonly seen?: number
+  /** The newest saved position that the caller knew of before it read the state. */
+  readonly seen: number
 }
 
 /**
@@ -55,7 +55,7 @@ export interface ProjectionStart {
  * state's position instead, and the caller reads the state and calls again.
  */
 export const BEGIN_PROJECTION: CallDeclaration<ProjectionStart, number | undefined> = {
-  name: 'beginModel',
+  name: 'beginProjection',
   action: 'project()',
   right: 'append',
   lasts: 'long',
@@ -67,9 +67,9 @@ export interface ProjectionCopy {
   readonly copy: CopiedState
 }
 
-/** Returns false if a deletion has outdated the copy. Writers of older releases return nothing. */
-export const SAVE_PROJECTION: CallDeclaration<ProjectionCopy, boolean | undefined> = {
-  name: 'saveModel',
+/** Returns false if a deletion has outdated the copy. */
+export const SAVE_PROJECTION: CallDeclaration<ProjectionCopy, boolean> = {
+  name: 'saveProjection',
   action: 'Saving the state of a projection',
   right: 'append',
   lasts: 'long',
@@ -78,7 +78,7 @@ export const SAVE_PROJECTION: CallDeclaration<ProjectionCopy, boolean | undefine
 
 /** Records that a projection is still in use, so that retention rules keep waiting for it. */
 export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
-  name: 'touchModel',
+  name: 'touchProjection',
   action: 'project()',
   right: 'append',
   writes: 'checkpoint',
@@ -93,12 +93,9 @@ export const REFUSE_LOST_STATE: CallDeclaration<
   StateKey | undefined
 > = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }
 
-/**
- * A request from the writer to a projection. `tell` asks only for the projection's position. The values of `to` are
- * sent over RPC, so they must not change.
- */
+/** A request from the writer to a projection. `report` asks only for the projection's position. */
 export type ProjectionRequest =
-  | { readonly to: 'tell' }
+  | { readonly to: 'report' }
   /** Advance to the current deletion epoch, before a compaction purges the events that are needed to check that. */
   | { readonly to: 'renew' }
   /** Apply all events up to a position. With `keep`, also save the state. */
@@ -113,6 +110,5 @@ export interface ProjectionReply {
   readonly position: number
   /** Whether the projection has finished starting, which includes loading its saved state. */
   readonly hasBegun: boolean
-  /** The outcome in its wire form: undefined, '' or a reason. Only request-outcome.ts interprets it. */
-  readonly why?: string | undefined
+  readonly outcome: RequestOutcome
 }

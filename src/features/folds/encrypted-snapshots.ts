@@ -103,8 +103,8 @@ export class EncryptedSnapshots {
       const tokens = [expiry, { kind: 'snapshot', name: key, value: present } as const]
       try {
         return await write({
-          set: (kind, name, value, restsOn) =>
-            state.commit([{ kind, name, value, restsOn }], tokens),
+          set: (kind, name, value, dependsOn) =>
+            state.commit([{ kind, name, value, dependsOn }], tokens),
         })
       } catch (error) {
         if (!isOutdatedDecision(error)) throw error

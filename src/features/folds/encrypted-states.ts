@@ -12,10 +12,7 @@ import type { RecordedEvent } from '../../types/index.js'
 /** The data keys of the events in a state, or undefined if none of them is encrypted. */
 export type StateKeys = Set<DataKey> | undefined
 
-/**
- * The first byte of an encrypted state. V8's format never starts with it, so older releases treat the state as
- * unreadable.
- */
+/** The first byte of an encrypted state. V8's format never starts with it. */
 const VERSION = 1
 const HEADER_BYTES = 5
 

@@ -129,7 +129,7 @@ export class ProjectionRegistry {
    * has not seen, if there is one.
    */
   async begin(start: ProjectionStart): Promise<number | undefined> {
-    const { key, name, filters, position, partial, seen = Number.POSITIVE_INFINITY } = start
+    const { key, name, filters, position, partial, seen } = start
     if (this.#info.readOnly) {
       const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
@@ -138,23 +138,23 @@ export class ProjectionRegistry {
     }
     // The recorded position moves back only if the caller has read the saved state and cannot use it.
     const isUnseen = (record: StateRecord | undefined): boolean =>
-      (record?.model?.position ?? -1) > Math.max(position, seen)
+      (record?.projection?.position ?? -1) > Math.max(position, seen)
     return this.#mutex.run(async () => {
       const loss = await this.lossOf(key, position >= 0)
       const record = await this.records.read(key).catch(() => undefined)
-      if (isUnseen(record)) return record?.model?.position
+      if (isUnseen(record)) return record?.projection?.position
       if (loss !== undefined && !partial) throw loss
       await this.#warnOfMissing(start)
-      if (record?.model === undefined && position < 0 && !partial)
+      if (record?.projection === undefined && position < 0 && !partial)
         await this.#warnOfNewFilters(start)
       const usedAt = this.#time.now()
       const change = (known: StateRecord | undefined): StateRecord | undefined => {
         if (isUnseen(known)) return known
-        const { hidden, parts } = known?.model ?? {}
-        const isSame = loss === undefined && known?.model?.position === position
+        const { hidden, parts } = known?.projection ?? {}
+        const isSame = loss === undefined && known?.projection?.position === position
         if (isSame && usedAt - known.usedAt < DAY_MS) return known
-        const model = { filters, position, parts, ...(position >= 0 && hidden && { hidden }) }
-        return { name, usedAt, model }
+        const projection = { filters, position, parts, ...(position >= 0 && hidden && { hidden }) }
+        return { name, usedAt, projection }
       }
       const store = () => this.records.update(key, change).then(() => this.#dropErased(key))
       this.#unrecorded.set(key, { ...start, store })
@@ -201,19 +201,20 @@ export class ProjectionRegistry {
     return this.#mutex.run(async () => {
       await this.#registerAll()
       for (const [key, record] of [...(await this.records.all())]) {
-        const { name, model } = record
-        if (model === undefined) continue
-        const erased = await terms.erased(model.filters)
+        const { name, projection } = record
+        if (projection === undefined) continue
+        const erased = await terms.erased(projection.filters)
         const isNeeded = async () =>
           this.#isRunning(key) ||
-          (model.hidden !== undefined && (await this.#state.get('snapshot', key)) !== undefined)
+          (projection.hidden !== undefined &&
+            (await this.#state.get('snapshot', key)) !== undefined)
         if (erased.length > 0 && !(await isNeeded())) {
-          await this.records.erase(key, record, widenFilters(model.filters, erased))
+          await this.records.erase(key, record, widenFilters(projection.filters, erased))
           continue
         }
         terms.keep(`the projection '${name}'`, erased)
         for (const member of ['hidden', 'missing'] as const)
-          await this.#eraseEntity(key, member, model[member]?.entity ?? '')
+          await this.#eraseEntity(key, member, projection[member]?.entity ?? '')
       }
     })
   }
@@ -222,9 +223,9 @@ export class ProjectionRegistry {
   async #eraseEntity(key: StateKey, member: 'hidden' | 'missing', entity: string): Promise<void> {
     if (entity === '' || (await readVersion(this.#session, entity)) >= 0) return
     await this.records.update(key, (record) => {
-      const event = record?.model?.[member]
-      if (record?.model === undefined || event?.entity !== entity) return record
-      return { ...record, model: { ...record.model, [member]: { ...event, entity: '' } } }
+      const event = record?.projection?.[member]
+      if (record?.projection === undefined || event?.entity !== entity) return record
+      return { ...record, projection: { ...record.projection, [member]: { ...event, entity: '' } } }
     })
   }
 
@@ -264,7 +265,7 @@ export class ProjectionRegistry {
     expiry: NativeExpiry,
     records: ReadonlyMap<StateKey, StateRecord>,
   ): Promise<void> {
-    await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'tell' })))
+    await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'report' })))
     const spareAll = async (name: string, filters: readonly CheckedFilter[], why: string) => {
       if ((await newest(expiry, filters, { after: -1 })) === undefined) return
       await spare(expiry, filters, -1)
@@ -275,7 +276,7 @@ export class ProjectionRegistry {
       await spareAll(name, filters, 'its start cannot be recorded')
     for (const projection of this.#running) {
       const { key, filters, hasBegun } = projection
-      const isRecorded = key !== undefined && hasBegun && records.get(key)?.model !== undefined
+      const isRecorded = key !== undefined && hasBegun && records.get(key)?.projection !== undefined
       // The process that was the writer when this projection started may have ended before storing the record.
       if (key !== undefined && hasBegun && !isRecorded && !records.has(hashedKeyOf(key))) {
         const name = key.split('\0')[2] ?? ''
@@ -302,11 +303,11 @@ export class ProjectionRegistry {
     }
     const outcomes = new Map<StateKey, RequestOutcome>()
     const lackingIn = async (key: StateKey) => {
-      const model = records.get(key)?.model
-      if (model === undefined) return undefined
-      const after = await this.#savedUpTo(key, model)
-      const event = await newest(expiry, model.filters, { after })
-      return event && { filters: model.filters, after, position: event.position }
+      const projection = records.get(key)?.projection
+      if (projection === undefined) return undefined
+      const after = await this.#savedUpTo(key, projection)
+      const event = await newest(expiry, projection.filters, { after })
+      return event && { filters: projection.filters, after, position: event.position }
     }
     for (const key of [...records.keys()]) {
       const lacking = await lackingIn(key)
@@ -365,17 +366,23 @@ export class ProjectionRegistry {
    * (`missing`).
    */
   async #recordExpiry(key: StateKey, record: StateRecord, expiry: NativeExpiry): Promise<void> {
-    const { model } = record
-    if (model === undefined) return
-    const { filters, position } = model
-    const hidden = model.hidden ?? (await newest(expiry, filters, { asOf: position }))
-    const missing = (await newest(expiry, filters, { after: position })) ?? model.missing
+    const { projection } = record
+    if (projection === undefined) return
+    const { filters, position } = projection
+    const hidden = projection.hidden ?? (await newest(expiry, filters, { asOf: position }))
+    const missing = (await newest(expiry, filters, { after: position })) ?? projection.missing
     const usedAt = this.#isRunning(key) ? this.#time.now() : record.usedAt
-    const isSame = hidden === model.hidden && missing === model.missing
+    const isSame = hidden === projection.hidden && missing === projection.missing
     if (isSame && usedAt - record.usedAt < DAY_MS) return
     await this.records.update(key, (present) => {
       const noted = { ...(hidden && { hidden }), ...(missing && { missing }) }
-      return present?.model && { ...present, usedAt, model: { ...present.model, ...noted } }
+      return (
+        present?.projection && {
+          ...present,
+          usedAt,
+          projection: { ...present.projection, ...noted },
+        }
+      )
     })
   }
 
@@ -385,8 +392,8 @@ export class ProjectionRegistry {
     const record = this.#info.readOnly
       ? await this.records.read(key).catch(() => undefined)
       : (await this.records.all()).get(key)
-    const known = record?.model === undefined ? await this.#erasedRecord(key) : record
-    const { hidden, missing } = known?.model ?? {}
+    const known = record?.projection === undefined ? await this.#erasedRecord(key) : record
+    const { hidden, missing } = known?.projection ?? {}
     const event = missing ?? (hasState ? undefined : hidden)
     if (known === undefined || event === undefined) return undefined
     // The record is written before the events expire, and the process may have ended in between.
@@ -421,11 +428,11 @@ export class ProjectionRegistry {
   /** Warns if a new projection lacks expired events that the same fold has saved under similar filters. */
   async #warnOfNewFilters({ key, name, filters }: ProjectionStart): Promise<void> {
     if (!this.#session.native.hasExpired) return
-    const isFormer = ([other, { name: fold, model }]: [StateKey, StateRecord]): boolean =>
+    const isFormer = ([other, { name: fold, projection }]: [StateKey, StateRecord]): boolean =>
       fold === name &&
       other !== hashedKeyOf(key) &&
-      model?.hidden !== undefined &&
-      areSimilar(model.filters, filters)
+      projection?.hidden !== undefined &&
+      areSimilar(projection.filters, filters)
     if (![...(await this.records.all())].some(isFormer)) return
     if ((await countMissed(this.#session, filters, {})) === 0) return
     warn(

@@ -36,7 +36,7 @@ import type { MatchInput, StateAtOffset } from './input.js'
 import { assertSavable } from './invariants.js'
 import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
-import { DONE, encodeOutcome, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
+import { DONE, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 import { findSnapshots, newer, warnOfMismatch } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
@@ -262,12 +262,11 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       if (hasCode(error, 'ERR_JOURNAL')) return TRY_LATER
       return failed(this.#input.hasPlaintext ? withheld(error) : messageOf(fromNative(error)))
     })
-    const why = encodeOutcome(outcome)
-    return { position: this.#projection.position(), hasBegun: this.#hasBegun, why }
+    return { position: this.#projection.position(), hasBegun: this.#hasBegun, outcome }
   }
 
   async #handle(request: ProjectionRequest): Promise<RequestOutcome> {
-    if (request.to === 'tell') return DONE
+    if (request.to === 'report') return DONE
     if (request.to === 'renew') return this.#renew().then(() => DONE)
     if (request.to === 'pass') return this.#catchUpForExpiry(request.position).then(() => DONE)
     if (request.to === 'lack') {
@@ -408,11 +407,11 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Whether deletions since the epoch `forgettings` affect the events up to the position `version`. Deletions that were
+   * Whether deletions since the epoch `deletionEpoch` affect the events up to the position `version`. Deletions that were
    * undone count too, because the projection may have read the log while they were in force.
    */
-  #isOutdated(forgettings: number, version: number): Promise<boolean> {
-    const origin = { forgettings, version, filters: this.filters }
+  #isOutdated(deletionEpoch: number, version: number): Promise<boolean> {
+    const origin = { deletionEpoch, version, filters: this.filters }
     return isOutdated(this.#context.session, origin, undefined, true)
   }
 
@@ -472,7 +471,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     return async () => {
       const isValid = await this.#context.writer.call(SAVE_PROJECTION, { key, copy })
       this.#context.recentStates.delete(key)
-      return isValid !== false
+      return isValid
     }
   }
 }

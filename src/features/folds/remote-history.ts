@@ -46,7 +46,7 @@ export interface History {
   readonly stamp: SentStamp | null | undefined
 }
 
-/** The server's stamp from before its read. Older servers do not send it, and limited clients do not get it. */
+/** The server's stamp from before its read. Limited clients do not get it. */
 export type SentStamp = readonly [deletionEpoch: number, expiries: number, correction: number]
 
 /** A history on the wire. Byte strings are sent separately and represented by their lengths, where 0 means none. */
@@ -72,14 +72,10 @@ export const HISTORIES: CallDeclaration<readonly HistoryRequest[], HistoryAnswer
   name: 'histories',
   action: 'Reading',
   right: 'read',
-  since: 3,
 }
 
-/**
- * Errors of the combined call, rather than of any load, as from a server of an older release. The loads fall back to
- * ordinary calls.
- */
-const FALLBACK_CODES = ['ERR_FORMAT', 'ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
+/** Errors of the combined call, rather than of any load. The loads fall back to ordinary calls. */
+const FALLBACK_CODES = ['ERR_OVERLOADED', 'ERR_LIMIT_EXCEEDED'] as const
 
 type HistoryResult = History | typeof CONTENDED | undefined
 

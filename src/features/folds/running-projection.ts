@@ -8,7 +8,7 @@ import { checkFilters } from '../../log/read/filter.js'
 import type { StateKey } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
 import type { ProjectionDescription, ProjectionReply, ProjectionRequest } from './calls.js'
-import { decodeOutcome, type RequestOutcome, TRY_LATER } from './request-outcome.js'
+import { type RequestOutcome, TRY_LATER } from './request-outcome.js'
 
 export class RunningProjection {
   readonly key: StateKey | undefined
@@ -34,6 +34,6 @@ export class RunningProjection {
     if (answer === undefined) return TRY_LATER
     this.position = answer.position
     this.hasBegun = answer.hasBegun
-    return decodeOutcome(answer.why)
+    return answer.outcome
   }
 }

@@ -23,7 +23,7 @@ import type { FoldContext } from './context.js'
 /** Saves a state that `load()` or `execute()` computed, unless it is outdated or the stored state is better. */
 export async function saveState(
   context: FoldContext,
-  { key, fold, bytes, restsOn, openedAt = 0 }: EncodedState,
+  { key, fold, bytes, dependsOn, openedAt }: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
   const head = decodeHead(bytes)
@@ -46,15 +46,15 @@ export async function saveState(
     : keeps
   if (isEncryptedSnapshot(key)) {
     return context.projections.encryptedSnapshots.save(key, head, unless, (state, condition) =>
-      saveEncoded({ state, path: context.path }, key, bytes, restsOn, condition),
+      saveEncoded({ state, path: context.path }, key, bytes, dependsOn, condition),
     )
   }
-  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(context, key, bytes, restsOn, unless)
+  if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(context, key, bytes, dependsOn, unless)
   const { records } = context.projections
   // A projection saves its own state, and retention rules rely on its recorded position, so a load must not replace it.
-  if ((await records.all()).get(plainKeyOf(key))?.model !== undefined) return
+  if ((await records.all()).get(plainKeyOf(key))?.projection !== undefined) return
   await Promise.all([
-    saveEncoded(context, key, bytes, restsOn, unless),
+    saveEncoded(context, key, bytes, dependsOn, unless),
     records.noteCached(plainKeyOf(key), fold),
   ])
 }
@@ -72,7 +72,7 @@ export async function saveProjection(
     isValid = !(await isOutdated(session, copy.head, undefined))
     if (!isValid) return
     // Save with the current epoch: a compaction may already have renewed the previous state, and be about to purge.
-    const renewed = { ...copy, head: { ...copy.head, forgettings: deletionEpoch } }
+    const renewed = { ...copy, head: { ...copy.head, deletionEpoch: deletionEpoch } }
     await saveUnlessAhead(
       context,
       state,
@@ -86,8 +86,8 @@ export async function saveProjection(
 /** Waits for the projections' saves that are in progress on any node. Later saves get the current deletion epoch. */
 export async function finishSaves(context: FoldContext): Promise<void> {
   const records = await context.projections.records.all()
-  for (const [key, { model }] of [...records]) {
-    if (model !== undefined) await whileSaving(context, key, async () => {})
+  for (const [key, { projection }] of [...records]) {
+    if (projection !== undefined) await whileSaving(context, key, async () => {})
   }
 }
 
@@ -114,17 +114,17 @@ async function saveUnlessAhead(
   const { version: position } = copy.head
   await projections.register(key)
   // Another instance of the same projection may have saved a later state.
-  const model = (await projections.records.all()).get(key)?.model
-  if (model !== undefined && model.position > position) return
+  const projection = (await projections.records.all()).get(key)?.projection
+  if (projection !== undefined && projection.position > position) return
   if (hasOthers) {
     await context.state.settled()
     const saved = await context.state.get('snapshot', key).catch(() => undefined)
     // If the recorded position is behind the saved state, a projection has started without using that state, as after a
     // rollback.
-    const hasStartedAfter = ({ version }: SavedHead) => (model?.position ?? version) < version
+    const hasStartedAfter = ({ version }: SavedHead) => (projection?.position ?? version) < version
     if (await isKept(context, saved, keepsStored(context, key, copy.head, hasStartedAfter))) return
   }
-  const before = model === undefined ? await projections.records.parts(key) : model.parts
+  const before = projection === undefined ? await projections.records.parts(key) : projection.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
   context.recentStates.delete(key)
   await projections.records.noteSaved(key, position, parts)

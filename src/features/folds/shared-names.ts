@@ -23,7 +23,7 @@ import type { FoldInput } from './input.js'
 /** No more replays are tried after this many were inconclusive. */
 const MAX_ATTEMPTS = 10
 
-type Saved = Pick<SavedState, 'state' | 'version' | 'forgettings' | 'madeBy'> &
+type Saved = Pick<SavedState, 'state' | 'version' | 'deletionEpoch' | 'madeBy'> &
   Partial<Pick<RecentState, 'keys'>>
 
 interface Comparison {
@@ -82,7 +82,7 @@ async function equalsReplay<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  { state, version, forgettings = 0, keys }: Saved,
+  { state, version, deletionEpoch = 0, keys }: Saved,
 ): Promise<boolean | undefined> {
   const { session } = context
   const { entity, filters, facts, hasPlaintext } = input
@@ -108,7 +108,7 @@ async function equalsReplay<S, E extends EventType>(
   if (isDeepStrictEqual(copyOf(replay.state), copyOf(state)))
     return isDeepStrictEqual(copyOf(state), copyOf(fold.initial())) ? undefined : true
   // Events may have been deleted, expired or erased during the replay.
-  const origin = { forgettings, version, facts, ...(filters && { filters }) }
+  const origin = { deletionEpoch, version, facts, ...(filters && { filters }) }
   const isDisturbed =
     (await isOutdated(session, origin, entity, true)) ||
     !(await isComplete(context, input)) ||

@@ -45,10 +45,8 @@ export interface StateRecord {
   readonly name: string
   /** When the state was last used, in milliseconds since 1970. For a running projection it may be up to a day old. */
   readonly usedAt: number
-  /**
-   * Set for a projection (`model` is its stored name). Other states are only a cache, and may be removed at any time.
-   */
-  readonly model?: ProjectionRecord
+  /** Set for a projection. Other states are only a cache, and may be removed at any time. */
+  readonly projection?: ProjectionRecord
   /**
    * Set in a record under a hashed key, which remains when a projection's state is removed to erase terms of its
    * filters.
@@ -67,6 +65,12 @@ export interface ProjectionRecord {
   readonly missing?: HiddenEvent
   /** The values that a large state was split into. */
   readonly parts?: Parts | undefined
+}
+
+/** Up to 0.4.0, `projection` was called `model`. The kind of these values still has that name. */
+export function decodeStateRecord(bytes: Uint8Array): StateRecord {
+  const { model, ...record } = decodeRecord(bytes) as StateRecord & { model?: ProjectionRecord }
+  return model === undefined ? record : { ...record, projection: model }
 }
 
 /** The name of a marker which says that the states saved by older releases have been given records. */
@@ -99,7 +103,7 @@ export class StateRecords {
   /** Reads a record, in any process. Rejects with ERR_STATE_LOST if it may have been lost. */
   async read(key: StateKey): Promise<StateRecord | undefined> {
     const bytes = await this.#state.get('model', key)
-    return bytes && (decodeRecord(bytes) as StateRecord)
+    return bytes && decodeStateRecord(bytes)
   }
 
   /**
@@ -108,10 +112,10 @@ export class StateRecords {
    */
   async otherKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
     const records = await (isReadOnly ? this.#readAll() : this.#load().catch(() => this.#readAll()))
-    if (records.get(key)?.model !== undefined) return undefined
+    if (records.get(key)?.projection !== undefined) return undefined
     const [name, wanted] = [key.split('\0')[2], canonicalKey(key)]
     const isSame = ([other, record]: [StateKey, StateRecord]): boolean => {
-      if (record.name !== name || record.model === undefined) return false
+      if (record.name !== name || record.projection === undefined) return false
       if (!canonicalKeys.has(record)) canonicalKeys.set(record, canonicalKey(other))
       return canonicalKeys.get(record) === wanted
     }
@@ -149,12 +153,12 @@ export class StateRecords {
     change: (record: StateRecord | undefined) => StateRecord | undefined,
   ): Promise<void> {
     const bytes = await this.#state.change('model', key, (present) => {
-      const record = present && (decodeRecord(present) as StateRecord)
+      const record = present && decodeStateRecord(present)
       const next = change(record)
       return next === undefined || next === record ? present : encodeRecord(next)
     })
     if (bytes === undefined) return
-    records.set(key, decodeRecord(bytes) as StateRecord)
+    records.set(key, decodeStateRecord(bytes))
     await this.#writeMarker()
   }
 
@@ -184,7 +188,11 @@ export class StateRecords {
     return this.update(
       key,
       (record) =>
-        record?.model && { ...record, usedAt, model: { ...record.model, position, parts } },
+        record?.projection && {
+          ...record,
+          usedAt,
+          projection: { ...record.projection, position, parts },
+        },
     )
   }
 
@@ -192,7 +200,7 @@ export class StateRecords {
   async noteCached(key: StateKey, name: string): Promise<void> {
     const records = await this.#load()
     const known = records.get(key)
-    if (known?.model !== undefined) return
+    if (known?.projection !== undefined) return
     // Reinserting keeps the map ordered from least to most recently used.
     records.delete(key)
     const record = { name, usedAt: this.#time.now() }
@@ -202,7 +210,9 @@ export class StateRecords {
     }
     await this.update(key, () => record)
     // Counted after the update, because several states may be recorded concurrently.
-    const cached = [...records].filter(([, one]) => one.name === name && one.model === undefined)
+    const cached = [...records].filter(
+      ([, one]) => one.name === name && one.projection === undefined,
+    )
     await Promise.all(cached.slice(0, -MAX_QUERY_STATES).map(([one]) => this.remove(one)))
   }
 
@@ -214,10 +224,10 @@ export class StateRecords {
     const idle = [...(await this.#load())].filter(([key]) => !isRunning(key))
     idle.sort(([, one], [, other]) => other.usedAt - one.usedAt)
     const counts = new Map<string, number>()
-    const isExcess = ([, { name, usedAt, model }]: (typeof idle)[number]): boolean => {
+    const isExcess = ([, { name, usedAt, projection }]: (typeof idle)[number]): boolean => {
       const count = (counts.get(name) ?? 0) + 1
       counts.set(name, count)
-      const isNeeded = model?.hidden !== undefined && usedAt + MAX_IDLE_MS > this.#time.now()
+      const isNeeded = projection?.hidden !== undefined && usedAt + MAX_IDLE_MS > this.#time.now()
       return count > MAX_QUERY_STATES && !isNeeded
     }
     await Promise.all(idle.filter(isExcess).map(([key]) => this.remove(key)))
@@ -225,7 +235,7 @@ export class StateRecords {
 
   /** Removes a state of `load()` or `execute()`, unless a projection has started to use it. */
   async removeCached(key: StateKey): Promise<void> {
-    if ((await this.#load()).get(key)?.model === undefined) await this.remove(key)
+    if ((await this.#load()).get(key)?.projection === undefined) await this.remove(key)
   }
 
   /**
@@ -234,19 +244,19 @@ export class StateRecords {
    */
   async erase(
     key: StateKey,
-    { name, usedAt, model, isErased }: StateRecord,
+    { name, usedAt, projection, isErased }: StateRecord,
     filters: readonly CheckedFilter[],
   ): Promise<void> {
-    const lost = model?.missing ?? model?.hidden
+    const lost = projection?.missing ?? projection?.hidden
     const left = { filters, position: -1, ...(lost && { missing: { ...lost, entity: '' } }) }
-    const next: StateRecord = { name, usedAt, model: left, isErased: true }
+    const next: StateRecord = { name, usedAt, projection: left, isErased: true }
     await this.update(isErased ? key : hashedKeyOf(key), () => next)
     if (!isErased) await this.remove(key)
   }
 
   async remove(key: StateKey): Promise<void> {
     const records = await this.#load()
-    const parts = records.get(key)?.model?.parts
+    const parts = records.get(key)?.projection?.parts
     records.delete(key)
     await Promise.all([
       this.#state.set('snapshot', key, undefined, -1),
@@ -266,7 +276,7 @@ export class StateRecords {
   /** Returns the parts that a saved state was split into. */
   async parts(key: StateKey): Promise<Parts | undefined> {
     if (isEncryptedKey(key)) return partsOf(this.#state, key)
-    return (await this.all()).get(key)?.model?.parts
+    return (await this.all()).get(key)?.projection?.parts
   }
 
   #load(): Promise<Map<StateKey, StateRecord>> {
@@ -294,7 +304,7 @@ export class StateRecords {
     for await (const page of this.#state.list('model', '')) {
       for (const { name, value } of page) {
         if (name === ALL_RECORDED) this.#hasMarker = true
-        else all.set(name as StateKey, decodeRecord(value) as StateRecord)
+        else all.set(name as StateKey, decodeStateRecord(value))
       }
     }
     return all
@@ -335,7 +345,7 @@ export class StateRecords {
     const { native } = this.#session
     const hidden = { position: -1, entity: '', version: -1 }
     const mayHaveHidden = version >= 0 && (await native.mayHaveExpired(events))
-    const model = { filters, position: version, ...(mayHaveHidden && { hidden }) }
-    return { name, usedAt: savedAt, model }
+    const projection = { filters, position: version, ...(mayHaveHidden && { hidden }) }
+    return { name, usedAt: savedAt, projection }
   }
 }

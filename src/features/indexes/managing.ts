@@ -49,7 +49,7 @@ export async function declareIndex(
         { argument: 'index', limit: MAX_INDEXES, actual: count },
       )
     }
-    await effect.commit([{ kind: 'node', name, value, restsOn: -1 }])
+    await effect.commit([{ kind: 'node', name, value, dependsOn: -1 }])
   })
 }
 
@@ -61,7 +61,7 @@ export function deleteIndex(
   const name = PREFIX + index
   return context.indexLock.run(async () => {
     if ((await context.state.get('node', name)) === undefined) return false
-    await effect.commit([{ kind: 'node', name, value: undefined, restsOn: -1 }], true)
+    await effect.commit([{ kind: 'node', name, value: undefined, dependsOn: -1 }], true)
     return true
   })
 }

@@ -6,7 +6,7 @@ import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
-import { WRITER_STATS } from '../../log/calls.js'
+import { WRITER_PROBLEMS } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
 import { readHead } from '../../log/read/single-events.js'
 import { uploadStatsOf } from '../../log/stats.js'
@@ -73,13 +73,10 @@ export async function vaultProblems(
 /** Returns the problems of the store as a whole, which are the same in every process that uses it. */
 async function storeProblems(context: StoreContext, hasVault: boolean): Promise<Problem[]> {
   const answer = await askWriter((signal) =>
-    context.writer.call(WRITER_STATS, 'problems', { signal }),
+    context.writer.call(WRITER_PROBLEMS, undefined, { signal }),
   )
   if ('code' in answer) return [answer, ...damageOf(context)]
-  const { report, bucket } = answer
-  const { problems, isReadOnly, isBoundToVault } = report ?? {
-    problems: [...journalProblemOf(context), EARLIER_RELEASE],
-  }
+  const { problems, isReadOnly, isBoundToVault, bucket } = answer
   return [
     // A process that shares the directory reads the files itself, and may have found damage before the writer.
     ...(problems.some(({ code }) => code === 'DAMAGED') ? [] : damageOf(context)),
@@ -129,11 +126,6 @@ const bucketProblemOf = (problem: BucketStats['problem']): Problem[] =>
   problem === undefined
     ? []
     : [{ code: 'BUCKET_FAILING', message: `The store cannot use its bucket. ${problem.message}` }]
-
-const EARLIER_RELEASE = unknown(
-  'writer',
-  'The process that writes the store runs an earlier release, which does not report on its disk and its background work. Upgrade it.',
-)
 
 const NO_VAULT = unknown(
   'vault',

@@ -153,7 +153,7 @@ export class FilterTerms {
     const { epoch, kept } = this.#before
     const erased: Term[] = []
     for (const term of await this.unseen(filters)) {
-      const events = { forgettings: epoch, version: native.newest(), filters: [term] }
+      const events = { deletionEpoch: epoch, version: native.newest(), filters: [term] }
       if (kept.includes(keyOf(term)) || (await isOutdated(this.#session, events, undefined)))
         erased.push(term)
     }

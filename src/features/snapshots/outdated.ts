@@ -6,8 +6,8 @@ import type { Session } from '../../log/read/session.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { SavedHead } from '../../log/state/saved-states.js'
 
-/** The events that a state was computed from. `forgettings` is the stored name of its deletion epoch. */
-export type SnapshotOrigin = Pick<SavedHead, 'forgettings' | 'version' | 'filters' | 'facts'>
+/** The events that a state was computed from. */
+export type SnapshotOrigin = Pick<SavedHead, 'deletionEpoch' | 'version' | 'filters' | 'facts'>
 
 /**
  * Whether a deletion, redaction or undelete since the state's epoch may affect events that match its filters or facts.
@@ -16,7 +16,7 @@ export type SnapshotOrigin = Pick<SavedHead, 'forgettings' | 'version' | 'filter
  */
 export async function isOutdated(
   session: Session,
-  { forgettings = 0, version, filters = EVERYTHING, facts }: SnapshotOrigin,
+  { deletionEpoch = 0, version, filters = EVERYTHING, facts }: SnapshotOrigin,
   entity: string | undefined,
   countsUndone = false,
 ): Promise<boolean> {
@@ -25,12 +25,12 @@ export async function isOutdated(
     // Another process may have deleted events a moment ago.
     if (!native.catchUpNow()) await native.head()
     // The fast path: most stores have had no deletion since the state was saved.
-    if (session.isAtEpoch(forgettings)) return false
+    if (session.isAtEpoch(deletionEpoch)) return false
     const events =
       entity === undefined
         ? querySpec(filters, { asOf: version }, undefined)
         : streamSpec(entity, {}, version + 1)
-    return await native.isChangedSince(events, forgettings, facts && [...facts], countsUndone)
+    return await native.isChangedSince(events, deletionEpoch, facts && [...facts], countsUndone)
   } catch (error) {
     throw fromNative(error)
   }

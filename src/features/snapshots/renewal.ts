@@ -17,7 +17,7 @@ export async function renewStates(
   await state.settled()
   for await (const page of listSavedStates(state, prefix)) {
     for (const { name, value, head, entity } of page) {
-      if (!value || !head || (head.forgettings ?? 0) >= deletionEpoch) continue
+      if (!value || !head || (head.deletionEpoch ?? 0) >= deletionEpoch) continue
       // A purged event's entity stays known, so an entity's state needs renewing only if it is limited to some facts.
       const isAtRisk =
         entity === undefined ||

@@ -66,7 +66,7 @@ export function snapshotsOf(context: StoreContext): Snapshots {
       const of = entityName(entity, 'snapshots')
       const saved = {
         ...checkSnapshot(snapshot, time.now()),
-        forgettings: session.native.deletionEpoch,
+        deletionEpoch: session.native.deletionEpoch,
         madeBy: 'program' as const,
       }
       const bytes = encodeSnapshot(saved)
@@ -234,7 +234,7 @@ async function deleteUnlessNeeded(
   }
   recentStates.clear()
   const removals = keys.map(
-    (name) => ({ kind: 'snapshot', name, value: undefined, restsOn: -1 }) as const,
+    (name) => ({ kind: 'snapshot', name, value: undefined, dependsOn: -1 }) as const,
   )
   if (removals.length > 0)
     await effect.commit(

@@ -52,6 +52,7 @@ export function writeOptions(
     if (append.signal?.aborted) throw appendAborted(append.signal.reason, false)
   }
   packer.bytes[header + APPEND.durability] = durabilityNumber(durability, 'options.durability')
+  if (append.guard !== undefined) writeGuard(packer, header, append.guard)
   if (typeof expect === 'object' && expect !== null) {
     const entities = writeExpectMap(packer, expect)
     packer.view.setUint32(header + APPEND.expectCount, entities, true)
@@ -62,7 +63,6 @@ export function writeOptions(
       packer.view.setFloat64(header + APPEND.expectVersion, expect as number, true)
     }
   }
-  if (append.guard !== undefined) writeGuard(packer, header, append.guard)
   const conditions = writeConditions(packer, unless, onCondition)
   packer.view.setUint32(header + APPEND.conditionCount, conditions, true)
   return expect !== undefined

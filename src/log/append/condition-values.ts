@@ -6,7 +6,7 @@ import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
-import type { Scalar } from '../../types/index.js'
+import type { ExactNumber, Scalar } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import type { KnownDeclarations } from '../personal/read/known-declarations.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
@@ -83,7 +83,8 @@ export class ConditionValues {
         this.#addMatch(filter, [...path, name], below)
       return
     }
-    const values = new Set<unknown>(Array.isArray(wanted) ? wanted : [wanted])
+    const plain = (one: unknown) => (isRecord(one) ? Number((one as ExactNumber).rawJSON) : one)
+    const values = new Set([wanted].flat().map(plain))
     this.#addTest(path.join('\0'), { filter, path, seeks: (value) => values.has(value) })
   }
 

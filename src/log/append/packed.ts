@@ -3,7 +3,7 @@
 // Every append that is sent over RPC ends with a retry header, which crates/core/src/submission.rs reads.
 import { invalidArgument } from '../../base/errors.js'
 import { perProcess, randomBytes } from '../../base/platform.js'
-import { APPEND, APPEND_FLAG, EVENT, EXPECT, RETRY_HEADER } from '../../native/layouts.js'
+import { APPEND, APPEND_FLAG, RETRY_HEADER } from '../../native/layouts.js'
 
 /** The options of an open store that apply to its appends. 0 means that the writer's setting applies. */
 export interface AppendSettings {
@@ -27,6 +27,14 @@ function nextToken(): number {
 
 export const viewOf = (bytes: Uint8Array): DataView =>
   new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+
+/** Whether the append at an offset has one of `APPEND_FLAG`. */
+export const hasFlag = (submission: Uint8Array, start: number, flag: number): boolean =>
+  ((submission[start + APPEND.flags] as number) & flag) !== 0
+
+export function setFlag(submission: Uint8Array, start: number, flag: number): void {
+  submission[start + APPEND.flags] = (submission[start + APPEND.flags] as number) | flag
+}
 
 /** Returns the offsets at which the appends of a submission end. Throws if their lengths are inconsistent. */
 export function endsOf(submission: Uint8Array): number[] {
@@ -70,7 +78,7 @@ export function withRetryHeaders(
     const headerAt = at + end - start
     out.set(submission.subarray(start, end), at)
     view.setUint32(at + APPEND.length, end - start + RETRY_HEADER.bytes, true)
-    out[at + APPEND.flags] = (out[at + APPEND.flags] as number) | APPEND_FLAG.hasRetryHeader
+    setFlag(out, at, APPEND_FLAG.hasRetryHeader)
     view.setFloat64(headerAt + RETRY_HEADER.token, nextToken(), true)
     view.setFloat64(headerAt + RETRY_HEADER.from, from, true)
     writeSettings(view, headerAt, settings)
@@ -97,14 +105,13 @@ export function updateRetryHeaders(
   const view = viewOf(submission)
   let start = 0
   for (const end of endsOf(submission)) {
-    const flags = view.getUint8(start + APPEND.flags)
     if (
-      (flags & APPEND_FLAG.hasRetryHeader) === 0 ||
+      !hasFlag(submission, start, APPEND_FLAG.hasRetryHeader) ||
       end - start < APPEND.bytes + RETRY_HEADER.bytes
     ) {
       throw invalidArgument('submission', 'has an append without a retry header')
     }
-    if (isRepeated) view.setUint8(start + APPEND.flags, flags | APPEND_FLAG.repeated)
+    if (isRepeated) setFlag(submission, start, APPEND_FLAG.repeated)
     if (settings !== undefined) writeSettings(view, end - RETRY_HEADER.bytes, settings)
     start = end
   }
@@ -129,12 +136,6 @@ export function joinStaged(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /**
- * The durability byte of a cancelled append. It is not a valid durability, so every version of the engine rejects the
- * append.
- */
-const WITHDRAWN = 0xff
-
-/**
  * Cancels an append in a submission, and returns whether it was found. The append is marked rather than removed, so
  * that outcomes keep their order.
  */
@@ -142,55 +143,27 @@ export function withdrawFrom(submission: Uint8Array, sequence: number): boolean 
   const view = viewOf(submission)
   for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true)) {
     if (view.getUint32(at + APPEND.sequence, true) !== sequence) continue
-    view.setUint8(at + APPEND.durability, WITHDRAWN)
+    setFlag(submission, at, APPEND_FLAG.withdrawn)
     return true
   }
   return false
 }
 
 /**
- * Makes an append fail by giving it an impossible expected version. The engine then stores nothing, but still detects a
- * duplicate by its ids. `appendAt` is undefined if the append's header was already handed over.
+ * Refuses the append at an offset. It still goes to the engine, which keeps its outcome in order, and answers with the
+ * earlier receipt if it repeats an append that is stored. `withReasons()` explains any other outcome to its sender.
  */
-export function makeUnsatisfiable(
-  bytes: Uint8Array,
-  appendAt: number | undefined,
-  eventAt: number,
-): void {
-  const view = viewOf(bytes)
-  let [kindAt, versionAt] = [eventAt + EVENT.expectKind, eventAt + EVENT.expectVersion]
-  // An event may have an expected version only if its append has none.
-  const entryAt = appendAt === undefined ? undefined : firstExpectation(view, appendAt)
-  if (entryAt !== undefined) {
-    ;[kindAt, versionAt] = [entryAt, entryAt + 1]
-  } else if (appendAt !== undefined && bytes[appendAt + APPEND.expectKind] !== EXPECT.notGiven) {
-    ;[kindAt, versionAt] = [appendAt + APPEND.expectKind, appendAt + APPEND.expectVersion]
-  }
-  view.setUint8(kindAt, EXPECT.version)
-  view.setFloat64(versionAt, Number.MAX_SAFE_INTEGER, true)
-}
-
-/**
- * Finds the first entry in an append's map of expected versions, and returns the offset of its kind. The restriction of
- * a limited token may precede the entries, and is skipped.
- */
-function firstExpectation(view: DataView, appendAt: number): number | undefined {
-  const count = view.getUint32(appendAt + APPEND.expectCount, true)
-  if (count === 0) return undefined
-  const afterBytes = (at: number): number => at + 4 + view.getUint32(at, true)
-  const kindAt = afterBytes(appendAt + APPEND.bytes)
-  if (view.getUint8(kindAt) !== EXPECT.restriction) return kindAt
-  return count > 1 ? afterBytes(afterBytes(kindAt + 1)) : undefined
-}
+export const refuseAppend = (submission: Uint8Array, start: number): void =>
+  setFlag(submission, start, APPEND_FLAG.refused)
 
 /** Returns the number of a submission's appends that are not withdrawn. */
 export function countWanted(submission: Uint8Array): number {
   const view = viewOf(submission)
   let count = 0
   for (let at = 0; at < submission.length; at += view.getUint32(at + APPEND.length, true))
-    if (view.getUint8(at + APPEND.durability) !== WITHDRAWN) count++
+    if (!hasFlag(submission, at, APPEND_FLAG.withdrawn)) count++
   return count
 }
 
 export const beginsWithdrawn = (submission: Uint8Array): boolean =>
-  submission[APPEND.durability] === WITHDRAWN
+  hasFlag(submission, 0, APPEND_FLAG.withdrawn)

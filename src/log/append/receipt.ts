@@ -1,6 +1,6 @@
 // Decodes the engine's packed outcomes of appends, and turns them into receipts.
 import type { ErrorData } from '../../base/error-data.js'
-import { type ErrorCode, fromNativeText, hasCode } from '../../base/errors.js'
+import { type ErrorCode, fromNativeText, hasCode, isRefused } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
 import type { Receipt } from '../../types/index.js'
@@ -217,22 +217,14 @@ const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: 
 }
 
 /**
- * To reject an append without disturbing the order of outcomes, admission gives it a precondition that cannot hold. The
- * engine then returns one of these errors, and `withErrors()` replaces it with the real reason.
+ * Gives the outcomes of refused appends their real errors, which `errors` has by each append's index in the submission.
  */
-const STAND_INS = ['ERR_WRONG_EXPECTED_VERSION', 'ERR_POSITION_AHEAD'] as const
-
-/**
- * Replaces the engine's errors for the appends that admission has rejected. `errors` has the real errors, keyed by each
- * append's index in the submission.
- */
-export function withErrors(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
+export function withReasons(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
   if (errors.size === 0) return bytes
   const parts: Uint8Array[] = []
   for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; ) {
     const { offset, sequence, failed } = outcomes
-    const isOurs = failed && STAND_INS.some((code) => hasCode(outcomes.error(), code))
-    const error = isOurs ? errors.get(parts.length) : undefined
+    const error = failed && isRefused(outcomes.error()) ? errors.get(parts.length) : undefined
     outcomes.next()
     parts.push(error ? failedOutcomes([sequence], error) : bytes.subarray(offset, outcomes.offset))
   }

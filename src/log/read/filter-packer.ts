@@ -1,10 +1,8 @@
-// Packs filters for the engine.
+// Packs filters and restrictions for the engine.
 
-import { isRecord } from '../../base/describe.js'
-import { EXTENSION_HAS, FILTER_HAS, PATTERN_KIND, RANGE_HAS } from '../../native/layouts.js'
-import type { ExactNumber, JsonMatch, Pattern } from '../../types/index.js'
-import { isLongNumber } from '../codec/exact-numbers.js'
-import { JsonText, JsonWriter } from '../codec/json.js'
+import { FILTER_HAS, PATTERN_KIND, RANGE_HAS, RESTRICTION_HAS } from '../../native/layouts.js'
+import type { JsonMatch, Pattern } from '../../types/index.js'
+import { JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { uuidBytes } from '../codec/uuid.js'
 import type { CheckedFilter } from './checked-filter.js'
@@ -28,45 +26,25 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
   }
 }
 
-/** Writes fact globs and ids. Earlier releases do not support them, and reject this form instead of misreading it. */
-function writeExtension(
-  packer: Packer,
-  facts: CheckedFilter['fact'],
-  ids: CheckedFilter['id'],
-): void {
-  packer.u8(FILTER_HAS.entity)
-  packer.u32(1)
-  packer.u8(PATTERN_KIND.extension)
-  packer.u8(
-    (facts === undefined ? 0 : EXTENSION_HAS.factPatterns) |
-      (ids === undefined ? 0 : EXTENSION_HAS.ids),
-  )
-  if (facts !== undefined) writePatterns(packer, facts)
-  if (ids === undefined) return
-  packer.u32(ids.length)
-  for (const id of ids) packer.raw(uuidBytes(id))
-}
-
-export function writeFilter(packer: Packer, filter: CheckedFilter): void {
-  const { entity, scope, tags, payload, metadata, id } = filter
+function writeFilter(packer: Packer, filter: CheckedFilter): void {
+  const { entity, fact, scope, tags, payload, metadata, id } = filter
   // A range without bounds matches every event. It is left out, so that the engine still recognises a filter that would
   // delete everything.
   const clock = (filter.clock?.from ?? filter.clock?.to ?? filter.clock?.before) && filter.clock
-  const fact = filter.fact?.every((one) => typeof one === 'string') ? filter.fact : undefined
-  const factPatterns = fact === undefined ? filter.fact : undefined
-  if (factPatterns !== undefined || id !== undefined) writeExtension(packer, factPatterns, id)
-  packer.u8(
+  const present =
     (entity === undefined ? 0 : FILTER_HAS.entity) |
-      (fact === undefined ? 0 : FILTER_HAS.fact) |
-      (scope === undefined ? 0 : FILTER_HAS.scope) |
-      (clock === undefined ? 0 : FILTER_HAS.clock) |
-      (tags?.any === undefined ? 0 : FILTER_HAS.anyTag) |
-      (tags?.all === undefined ? 0 : FILTER_HAS.allTags) |
-      (payload === undefined ? 0 : FILTER_HAS.payload) |
-      (metadata === undefined ? 0 : FILTER_HAS.metadata),
-  )
+    (fact === undefined ? 0 : FILTER_HAS.fact) |
+    (scope === undefined ? 0 : FILTER_HAS.scope) |
+    (clock === undefined ? 0 : FILTER_HAS.clock) |
+    (tags?.any === undefined ? 0 : FILTER_HAS.anyTag) |
+    (tags?.all === undefined ? 0 : FILTER_HAS.allTags) |
+    (payload === undefined ? 0 : FILTER_HAS.payload) |
+    (metadata === undefined ? 0 : FILTER_HAS.metadata) |
+    (id === undefined ? 0 : FILTER_HAS.id)
+  packer.u8(present & 0xff)
+  packer.u8(present >> 8)
   if (entity !== undefined) writePatterns(packer, entity)
-  if (fact !== undefined) writeStrings(packer, fact)
+  if (fact !== undefined) writePatterns(packer, fact)
   if (scope !== undefined) writePatterns(packer, scope)
   if (clock !== undefined) {
     const { from, to, before } = clock
@@ -81,39 +59,28 @@ export function writeFilter(packer: Packer, filter: CheckedFilter): void {
   if (tags?.all !== undefined) writeStrings(packer, tags.all)
   if (payload !== undefined) writeJsonMatch(packer, payload, 'payload')
   if (metadata !== undefined) writeJsonMatch(packer, metadata, 'metadata')
+  if (id === undefined) return
+  packer.u32(id.length)
+  for (const one of id) packer.raw(uuidBytes(one))
 }
 
-/**
- * Encodes exact numbers so that earlier releases handle them safely. A long number keeps the `{ rawJSON }` form, which
- * those releases reject instead of rounding the number. A short number is marked with a capital E, and they read it as
- * an ordinary number.
- */
-function forEngine(match: JsonMatch): JsonMatch {
-  const spelled = (item: unknown): unknown => {
-    if (!isRecord(item) || isLongNumber((item as ExactNumber).rawJSON)) return item
-    const digits = (item as ExactNumber).rawJSON.toUpperCase()
-    return new JsonText(digits.includes('E') ? digits : `${digits}E0`)
-  }
-  const hasExact = (wanted: unknown): boolean =>
-    Array.isArray(wanted)
-      ? wanted.some(isRecord)
-      : isRecord(wanted) && Object.values(wanted).some(hasExact)
-  if (!hasExact(match)) return match
-  const members = Object.entries(match).map(([name, wanted]) => [
-    name,
-    Array.isArray(wanted)
-      ? wanted.map(spelled)
-      : isRecord(wanted)
-        ? forEngine(wanted as JsonMatch)
-        : wanted,
-  ])
-  return Object.fromEntries(members)
+/** Writes the patterns of a limited token. Stored ids are derived from these bytes, so they must never change. */
+export function writeRestriction(
+  packer: Packer,
+  { entity, scope }: Pick<CheckedFilter, 'entity' | 'scope'>,
+): void {
+  packer.u8(
+    (entity === undefined ? 0 : RESTRICTION_HAS.entity) |
+      (scope === undefined ? 0 : RESTRICTION_HAS.scope),
+  )
+  if (entity !== undefined) writePatterns(packer, entity)
+  if (scope !== undefined) writePatterns(packer, scope)
 }
 
 function writeJsonMatch(packer: Packer, match: JsonMatch, field: string): void {
   packer.u32(0)
   const start = packer.at
-  new JsonWriter(packer).write(forEngine(match), field)
+  new JsonWriter(packer).write(match, field)
   packer.view.setUint32(start - 4, packer.at - start, true)
 }
 

@@ -1,7 +1,6 @@
 // Matches names against patterns. The engine does the matching, so that patterns mean the same everywhere.
 
-import { messageOf } from '../../base/describe.js'
-import { fromNative, invalidArgument } from '../../base/errors.js'
+import { fromNative, invalidArgument, type TetralogError } from '../../base/errors.js'
 import { matchesName } from '../../native/binding.js'
 import type { Pattern } from '../../types/index.js'
 import type { CheckedFilter } from './checked-filter.js'
@@ -36,7 +35,8 @@ export function refuseInvalidGlob(glob: string, argument: string): void {
   try {
     admits({ entity: [{ glob }] }, 'entity', '')
   } catch (error) {
-    throw invalidArgument(argument, messageOf(error).replace(/^\S+ /, ''))
+    const { message, argument: ofEngine } = error as TetralogError<'ERR_INVALID_ARGUMENT'>
+    throw invalidArgument(argument, message.slice(ofEngine.length + 1))
   }
 }
 

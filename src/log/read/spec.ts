@@ -55,9 +55,6 @@ export function asSelfContained(spec: Uint8Array): Uint8Array {
 export const isFollowing = (spec: Uint8Array): boolean =>
   ((spec[SPEC.flags] as number) & SPEC_FLAG.follows) !== 0
 
-export const isAsOfTime = (spec: Uint8Array): boolean =>
-  ((spec[SPEC.flags] as number) & SPEC_FLAG.asOfTime) !== 0
-
 export const isStream = (spec: Uint8Array): boolean =>
   spec[SPEC.kind] === SPEC_KIND.stream && !isFollowing(spec)
 

@@ -19,7 +19,7 @@ const isReadByFolds = (name: string): boolean => isKeyOfNewest(name) && !name.en
 
 export function newCorrection(): NewValue {
   const value = Buffer.concat([new Uint8Array(AT), randomBytes(BYTES)])
-  return { kind: 'snapshot', name: CORRECTION, value, restsOn: -1 }
+  return { kind: 'snapshot', name: CORRECTION, value, dependsOn: -1 }
 }
 
 /** Returns the correction that must be committed together with these snapshots, or nothing if no fold reads them. */

@@ -87,7 +87,7 @@ export class RuleRecords {
     // If rules with unknown names may be lost, even an unchanged rule is written, because any write clears that
     // condition.
     if (isSame && !(await this.#mayHaveLostUnknownRules())) return false
-    await effect.commit([{ kind: 'retention', name: rule.name, value: record, restsOn: -1 }])
+    await effect.commit([{ kind: 'retention', name: rule.name, value: record, dependsOn: -1 }])
     return true
   }
 
@@ -97,7 +97,7 @@ export class RuleRecords {
     if (before === undefined || before?.isDeleted) return false
     const legacy = await this.#legacyFields(before ?? undefined)
     const rest = legacy && encodeRecord({ ...before, ...legacy, isDeleted: true })
-    await effect.commit([{ kind: 'retention', name, value: rest, restsOn: -1 }], true)
+    await effect.commit([{ kind: 'retention', name, value: rest, dependsOn: -1 }], true)
     return true
   }
 

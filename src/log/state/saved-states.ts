@@ -28,8 +28,8 @@ export interface SavedHead {
   readonly runtime?: string
   /** Milliseconds since 1970. */
   readonly savedAt: number
-  /** The deletion epoch at which the events were read. The field's name is stored, so it must not change. */
-  readonly forgettings?: number
+  /** The deletion epoch at which the events were read. */
+  readonly deletionEpoch?: number
   /** The last correction before the state was read: see corrections.ts. Older releases do not record this. */
   readonly correction?: number
   /** The filters that select the state's events. Undefined for the state of an entity. */
@@ -252,10 +252,10 @@ export function saveEncoded(
   { state, path }: StateStorage,
   key: string,
   bytes: Uint8Array,
-  restsOn: number,
+  dependsOn: number,
   unless?: KeepExisting,
 ): Promise<void> {
-  const save = () => state.set('snapshot', key, bytes, restsOn, unless)
+  const save = () => state.set('snapshot', key, bytes, dependsOn, unless)
   if (!channels.snapshot.hasSubscribers) return save()
   const { name = '', version = -1 } = decodeHead(bytes) ?? {}
   return traced(channels.snapshot, { path, name, version, bytes: bytes.length }, save)
@@ -274,7 +274,7 @@ export async function saveLarge(
   storage: StateStorage,
   key: StateKey,
   { head, state }: CopiedState,
-  restsOn: number,
+  dependsOn: number,
   before: Parts | undefined,
 ): Promise<Parts | undefined> {
   let parts: Parts | undefined
@@ -283,11 +283,11 @@ export async function saveLarge(
     for (let nth = 0; nth < parts.count; nth++) {
       const part = state.subarray(nth * PART_BYTES, (nth + 1) * PART_BYTES)
       const value = Buffer.concat([PART_MARK, part])
-      await storage.state.set('snapshot', partName(key, parts.set, nth), value, restsOn)
+      await storage.state.set('snapshot', partName(key, parts.set, nth), value, dependsOn)
     }
   }
   const whole = parts ? withHead({ ...head, parts }, new Uint8Array()) : withHead(head, state)
-  await saveEncoded(storage, key, whole, restsOn)
+  await saveEncoded(storage, key, whole, dependsOn)
   await removeParts(storage.state, key, before)
   return parts
 }
@@ -321,10 +321,11 @@ export function renewedState(
   deletionEpoch: number,
 ): Uint8Array {
   const { nativeHead, state } = sectionsOf(bytes)
-  const renewed = { ...head, forgettings: deletionEpoch }
+  const renewed = { ...head, deletionEpoch: deletionEpoch }
   // A native head that this runtime cannot read is kept as it is, because the runtime that saved the state must still
   // be able to read it.
-  const isKept = deletionEpoch === (head.forgettings ?? 0) || deserialised(nativeHead) === undefined
+  const isKept =
+    deletionEpoch === (head.deletionEpoch ?? 0) || deserialised(nativeHead) === undefined
   return joinSections(isKept ? nativeHead : serialize(renewed), portableOf(renewed), state)
 }
 
@@ -356,15 +357,24 @@ export function decodeState(bytes: Uint8Array): SavedState | undefined {
 export function decodeHead(bytes: Uint8Array): SavedHead | undefined {
   const { nativeHead, portableHead } = sectionsOf(bytes)
   if (portableHead === undefined) return nativeHeadOf(nativeHead)
-  const head = parseJson(portableHead) as { -readonly [K in keyof SavedHead]: SavedHead[K] }
+  const head = upgradedHead(parseJson(portableHead) as StoredHead)
   if (head.filters !== undefined) head.filters = head.filters.map(withClockBytes)
   if (head.hasMetadata) head.metadata = nativeHeadOf(nativeHead)?.metadata
   return head
 }
 
 function nativeHeadOf(bytes: Uint8Array): SavedHead | undefined {
-  const head = deserialised(bytes)?.value as SavedHead | null | undefined
-  return typeof head?.version === 'number' ? head : undefined
+  const head = deserialised(bytes)?.value as StoredHead | null | undefined
+  return typeof head?.version === 'number' ? upgradedHead(head) : undefined
+}
+
+/** Up to 0.4.0, `deletionEpoch` was called `forgettings`. */
+type StoredHead = { -readonly [K in keyof SavedHead]: SavedHead[K] } & { forgettings?: number }
+
+function upgradedHead(head: StoredHead): StoredHead {
+  if (!('forgettings' in head)) return head
+  const { forgettings = 0, ...rest } = head
+  return { ...rest, deletionEpoch: forgettings }
 }
 
 /** Describes a saved value whose head or state this runtime cannot read. */

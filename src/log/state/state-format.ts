@@ -3,8 +3,7 @@
 //
 //   length of the heads | native head | portable head | length of the portable head | PORTABLE | state
 //
-// Earlier releases take all that the first length covers for the native head, and ignore the bytes after its end. If
-// they rewrite a head, they drop the portable one, so it is never outdated.
+// States from before version 0.4.0 have only the native head.
 import { versions } from 'node:process'
 import { deserialize, serialize } from 'node:v8'
 
@@ -23,7 +22,7 @@ export const RUNTIME = versions.bun
 
 export interface Sections {
   readonly nativeHead: Uint8Array
-  /** JSON. Earlier releases do not write it. */
+  /** JSON, if the state has it. */
   readonly portableHead: string | undefined
   readonly state: Uint8Array
 }

@@ -127,7 +127,7 @@ export class StateLog {
   }
 
   /** Returns the position that a value depends on, or -1. Only the writer can call this. */
-  restsOn(kind: StateKind, name: string): Promise<number> {
+  dependsOn(kind: StateKind, name: string): Promise<number> {
     return this.#session.addon.stateRestsOn(kind, name).catch((error: unknown) => {
       throw fromNative(error)
     })
@@ -147,19 +147,19 @@ export class StateLog {
    * Sets a value, or removes it if it is undefined. The change is durable when this resolves, and the bytes must not be
    * modified until then. Writes take effect in the order of the calls, and queued ones share a sync.
    *
-   * `restsOn` is the position of the newest event that the value was derived from, or -1. The log is first synced up to
+   * `dependsOn` is the position of the newest event that the value was derived from, or -1. The log is first synced up to
    * that position. If the log ever loses that event, the value is lost too.
    */
   set(
     kind: StateKind,
     name: string,
     value: Uint8Array | undefined,
-    restsOn: number,
+    dependsOn: number,
     unless?: KeepExisting,
     together: readonly NewValue[] = [],
   ): Promise<void> {
     return this.#queue({
-      values: [{ kind, name, value, restsOn }, ...together],
+      values: [{ kind, name, value, dependsOn }, ...together],
       fencingTokens: [],
       unless,
     })
@@ -183,8 +183,8 @@ export class StateLog {
   fenced(fencingToken: FencingToken | undefined): ValueSetter {
     if (fencingToken === undefined || !this.isReplicated) return this
     return {
-      set: (kind, name, value, restsOn) =>
-        this.commit([{ kind, name, value, restsOn }], [fencingToken]),
+      set: (kind, name, value, dependsOn) =>
+        this.commit([{ kind, name, value, dependsOn }], [fencingToken]),
     }
   }
 
@@ -202,7 +202,7 @@ export class StateLog {
       const value = next(present)
       if (
         value === present ||
-        (await this.#setInPlaceOf(present, { kind, name, value, restsOn: -1 }))
+        (await this.#setInPlaceOf(present, { kind, name, value, dependsOn: -1 }))
       )
         return value
     }
@@ -228,10 +228,10 @@ export class StateLog {
   /** Sets a value whose stored form is expected to be `present`. Returns false if another node has changed it. */
   async #setInPlaceOf(
     present: Uint8Array | undefined,
-    { kind, name, value, restsOn }: NewValue,
+    { kind, name, value, dependsOn }: NewValue,
   ): Promise<boolean> {
     try {
-      await this.fenced({ kind, name, value: present }).set(kind, name, value, restsOn)
+      await this.fenced({ kind, name, value: present }).set(kind, name, value, dependsOn)
       return true
     } catch (error) {
       if (isOutdatedDecision(error)) return false
@@ -252,7 +252,7 @@ export class StateLog {
 
   /**
    * Replaces or removes a value if it still equals `before`, and returns whether it did. The new value keeps the old
-   * one's `restsOn`.
+   * one's `dependsOn`.
    */
   async replace(
     kind: StateKind,
@@ -267,9 +267,9 @@ export class StateLog {
         await this.settled()
         const present = await this.get(kind, name)
         if (present === undefined || Buffer.compare(present, before) !== 0) return false
-        const restsOn = await this.restsOn(kind, name)
+        const dependsOn = await this.dependsOn(kind, name)
         if (this.#replacing.has(own))
-          return await this.#setInPlaceOf(before, { kind, name, value, restsOn })
+          return await this.#setInPlaceOf(before, { kind, name, value, dependsOn })
       }
     } catch (error) {
       throw fromNative(error)

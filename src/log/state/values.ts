@@ -11,7 +11,7 @@ export function intoEngine(native: NativeStore): SetValues {
       values.map(({ kind }) => kind),
       values.map(({ name }) => name),
       values.map(({ value }) => value),
-      values.map(({ restsOn }) => restsOn),
+      values.map(({ dependsOn }) => dependsOn),
       fencingTokens,
     )
 }

@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { ErrorData } from '../../base/error-data.js'
 import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
 import type { FileSelection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
@@ -95,7 +96,8 @@ export async function repairFromBucket(
     if ((await plan({ copies })).lost.events > withoutBucket.lost.events) throw diverged()
     return { ...(await run({ dryRun, cut, copies })), damage: withoutBucket.damage }
   } catch (error) {
-    const isOfCopy = hasCode(error, 'ERR_FORMAT') && (error as Error).message.includes(folder)
+    const isOfCopy =
+      hasCode(error, 'ERR_FORMAT') && String((error as ErrorData).path).startsWith(folder)
     throw isOfCopy ? diverged() : error
   } finally {
     await rm(folder, { recursive: true, force: true })

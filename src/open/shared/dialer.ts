@@ -12,7 +12,6 @@ import { hasSaferSettings } from '../../bucket/recorded-settings.js'
 import { needsNodeProcess } from '../../cluster/errors.js'
 import { proxyJournal } from '../../cluster/journal-proxy.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
-import { CONFIRM } from '../../log/calls.js'
 import type { Info } from '../../log/info.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../rpc/channel.js'
 import type { Dialer } from '../../rpc/dialer.js'
@@ -22,7 +21,6 @@ import type { OpenProgress } from '../../types/index.js'
 import { settingsIn } from '../bucket/options.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
-import { OLDEST_SHARING_VERSION, tooOldToShare } from './releases.js'
 import type { WriterMessage, WriterThreadData } from './writer-thread.js'
 import type { WritingOptions } from './writing-options.js'
 
@@ -52,7 +50,7 @@ export class LocalDialer implements Dialer {
   /** Whether this process's thread holds the lock. */
   hasLock = false
   /** Set while the store is a node whose journal this process lacks, so that it has to wait for another writer. */
-  lacksJournal = false
+  #lacksJournal = false
   /** Receives the progress of this process's thread while it opens the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
@@ -75,13 +73,9 @@ export class LocalDialer implements Dialer {
     this.#joinsAny = joinsAny
   }
 
-  get lacksBucket(): boolean {
-    return this.#options.bucket === undefined
-  }
-
   silence(): ErrorData {
     const { found, locked } = this
-    if (this.lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
+    if (this.#lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
     const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
     const isUnshared = !isShared && !this.#joinsAny
     return (
@@ -96,7 +90,8 @@ export class LocalDialer implements Dialer {
   async dial(signal: AbortSignal): Promise<EstablishedChannel> {
     this.#failure = undefined
     this.#isDialing = true
-    if (this.#hasJoined && this.lacksBucket && existsSync(join(this.#directory, BUCKET_FILE)))
+    const lacksBucket = this.#options.bucket === undefined
+    if (this.#hasJoined && lacksBucket && existsSync(join(this.#directory, BUCKET_FILE)))
       this.#holdsBackUntil = now() + HOLD_BACK_MS
     for (;;) {
       const established = await this.#join(signal)
@@ -108,7 +103,7 @@ export class LocalDialer implements Dialer {
         if (this.#candidate !== undefined) Atomics.store(this.#candidate.stopFlag, 0, 1)
         const { isNode } = parseJson(established.peer.status.info) as Info
         // A command does not wait for another writer. Its attempt to take the lock reports that the node has stopped.
-        this.lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
+        this.#lacksJournal = isNode && this.#options.node === undefined && !this.#joinsAny
         this.#isDialing = false
         this.#hasJoined = true
         this.locked = undefined
@@ -116,7 +111,7 @@ export class LocalDialer implements Dialer {
       }
       signal.throwIfAborted()
       if (this.#failure !== undefined) throw fromData(this.#failure)
-      if (now() >= this.#holdsBackUntil && !this.lacksJournal)
+      if (now() >= this.#holdsBackUntil && !this.#lacksJournal)
         this.#candidate ??= this.#tryForLock()
       await pause(TRY_MS)
     }
@@ -127,10 +122,9 @@ export class LocalDialer implements Dialer {
    * none, or if it is opening with safer backup settings than the writer's. Settings are never compared after a
    * failover, so processes cannot keep taking over from each other.
    */
-  async #shouldReplaceWriter({ canResign, status, version }: Peer): Promise<boolean> {
+  async #shouldReplaceWriter({ canResign, status }: Peer): Promise<boolean> {
     const { bucket, node, isProgram } = this.#options
-    // A writer of an earlier release does not report whether it has a bucket.
-    if (bucket === undefined || !canResign || version < (CONFIRM.since as number)) return false
+    if (bucket === undefined || !canResign) return false
     if (this.hasLock || (parseJson(status.info) as Info).isNode !== (node !== undefined))
       return false
     const record = await readBucketRecord(this.#directory).catch(() => undefined)
@@ -165,10 +159,6 @@ export class LocalDialer implements Dialer {
       )
       // Another program may have taken over the address of a writer that has ended.
       if (established?.peer.proof !== found.proof) return void channel.destroy()
-      if (established.peer.version < OLDEST_SHARING_VERSION) {
-        channel.destroy()
-        throw tooOldToShare(directory, `the writer, process ${found.pid},`)
-      }
       this.#identity = identity
       return established
     } finally {

@@ -20,7 +20,6 @@ import {
   writeDiscoveryFile,
   writersOf,
 } from './discovery-file.js'
-import { OLDEST_SHARING_VERSION, tooOldToShare } from './releases.js'
 
 /**
  * The maximum length of a socket address on Linux. Abstract addresses are padded to it, because Node.js versions pad
@@ -108,8 +107,6 @@ export async function listenLocally({
     const admit = (handshakeRequest: HandshakeRequest) => {
       if (handshakeRequest.secret !== own.secret || handshakeRequest.directory !== identity)
         throw new Error('not of this directory')
-      if (handshakeRequest.version < OLDEST_SHARING_VERSION)
-        throw tooOldToShare(directory, 'this process')
       return { proof: own.proof, key: store.session.addon.key() }
     }
     const terms = {

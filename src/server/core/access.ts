@@ -28,6 +28,8 @@ export interface Caller {
   readonly expiresAt?: number
   /** Why the caller has no permission, and what to do about it. */
   readonly reason?: string
+  /** Set if the reason is that its token has expired, so that a new one may work. */
+  readonly isTokenExpired?: true
   /** Set for a cross-site request from a browser. */
   readonly isForeign?: true
 }
@@ -150,7 +152,7 @@ export class Access {
   #ofVerdict(verdict: TokenVerdict): Caller {
     if (typeof verdict === 'string')
       return unauthenticated(`The signed token is refused: ${verdict}`)
-    if (verdict.expiresAt <= dateNow()) return EXPIRED
+    if ('hasExpired' in verdict || verdict.expiresAt <= dateNow()) return EXPIRED
     if (verdict.jti !== undefined && this.#tokens.revoked.has(verdict.jti))
       return unauthenticated('The token is revoked: get a new one')
     return verdict
@@ -184,7 +186,10 @@ const unauthenticated = (reason: string): Caller => ({
   reason: reason.endsWith('?') ? reason : `${reason}.`,
 })
 
-export const EXPIRED = unauthenticated('The token has expired: get a new one')
+export const EXPIRED: Caller = {
+  ...unauthenticated('The token has expired: get a new one'),
+  isTokenExpired: true,
+}
 
 const bearerOf = ({ headers }: Credentials): string | undefined =>
   /^bearer(?: +|$)(.*)/i.exec(headers.authorization ?? '')?.[1]

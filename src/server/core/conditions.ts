@@ -3,7 +3,7 @@
 // condition's `after` to where that search ended. The writer then checks only the events that arrived since.
 import { fromData } from '../../base/error-data.js'
 import { now } from '../../base/platform.js'
-import { hasConditions, viewOf } from '../../log/append/packed.js'
+import { endsOf, hasConditions, refuseAppend, viewOf } from '../../log/append/packed.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import { Cursor } from '../../log/read/reading.js'
 import type { Session } from '../../log/read/session.js'
@@ -65,9 +65,8 @@ export function admitConditions(
     const errors = costErrors(conditions)
     const admitted = conditions.filter(({ append }) => !errors.has(append))
     await searchAhead(session, submission, admitted, signalOf())
-    // An impossible `after` makes these appends fail without a search, unless the writer recognises them as duplicates.
-    for (const condition of conditions)
-      if (errors.has(condition.append)) setAfter(submission, condition, Number.MAX_SAFE_INTEGER)
+    const starts = errors.size > 0 ? [0, ...endsOf(submission)] : []
+    for (const append of errors.keys()) refuseAppend(submission, starts[append] as number)
     return { searched: admitted, errors }
   }
   return admit()

@@ -9,8 +9,8 @@ import type { Restriction } from './restriction.js'
 export class OwnDeletions {
   /**
    * Increases when a deletion affects the client's events. It starts at a random number, so that a state which was built under
-   * another restriction or on another server never looks current. That number is above any store's epoch, so that nodes of an
-   * older release do not mistake it for one of theirs.
+   * another restriction or on another server never looks current. That number is above any store's epoch, so that a server does
+   * not mistake it for one of its own after the client's token has changed.
    */
   epoch = randomInt(MIN_LIMITED_EPOCH, 2 ** 48)
   readonly #whole: Session

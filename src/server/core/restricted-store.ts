@@ -25,16 +25,15 @@ import {
 import { ENCRYPT_DROPPED } from '../../features/encryption/declaration-calls.js'
 import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
-import { type AppendSettings, endsOf } from '../../log/append/packed.js'
+import { type AppendSettings, endsOf, hasFlag, viewOf } from '../../log/append/packed.js'
 import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
-import { Packer } from '../../log/codec/packer.js'
 import { OwnContention } from '../../log/contention.js'
 import type { StoreContext } from '../../log/context.js'
 import { StoreInfo } from '../../log/info.js'
 import { StateLog } from '../../log/state/state-log.js'
 import { overRpc } from '../../log/state/values.js'
 import type { Writer } from '../../log/writer.js'
-import { APPEND, APPEND_FLAG, EXPECT } from '../../native/layouts.js'
+import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
 import { newContext } from '../../open/embedded.js'
 import { DEFAULT_IN_FLIGHT_BYTES } from '../../open/remote.js'
 import { appendSettingsOf } from '../../open/shared/open.js'
@@ -78,18 +77,6 @@ export function inNameOf(
   return right === 'admin' ? storeOf(withAuthor(contextOf(store, 'serve'), tokenName)) : store
 }
 
-const packer = new Packer()
-
-/** Encodes a packed restriction as an entry in an append's list of expected versions, which is how it reaches the engine. */
-function entryOf(limits: Uint8Array): Uint8Array {
-  packer.reset()
-  packer.lengthAndText('limited token', 'entity')
-  packer.u8(EXPECT.restriction)
-  packer.u32(limits.length)
-  packer.raw(limits)
-  return new Uint8Array(packer.written())
-}
-
 /**
  * Gives each restriction its own lock keys. Otherwise a tenant could hold the lock of another's entity, or see that it is
  * contended.
@@ -126,7 +113,6 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
     ...newContext({ session, queue, writer, info }, () => whole.durability.level),
     contention: new OwnContention(whole.contention, (key) => ownKey(restriction, key)),
     state: new StateLog(session, overRpc(writer)),
-    takesGuards: whole.takesGuards,
     maySaveState: false,
     isLimited: true,
     limits: { digest: restriction.digest, deletions: session.deletions },
@@ -135,15 +121,6 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
 
 /** The most bytes that a restriction may add to appends in flight. They are not counted in the server's memory budget. */
 const MAX_ADDED_BYTES = 64 << 20
-
-/**
- * The two encodings of a restriction. An append with an idempotency key uses `keyed`, which has the patterns as the token
- * spells them, because an earlier release may have stored the key under that spelling.
- */
-interface Entries {
-  readonly plain: Uint8Array
-  readonly keyed: Uint8Array
-}
 
 /** The refusal to encrypt a field names a consumer or rule, which may be that of another tenant. */
 function withoutOwners(error: unknown): never {
@@ -182,10 +159,9 @@ async function checkErasure(
 
 function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
   const { packed, spelled } = restriction
-  const entries = { plain: entryOf(packed), keyed: entryOf(spelled) }
   let addedBytes = 0
   const append = async (submission: Uint8Array): Promise<Uint8Array> => {
-    const bytes = endsOf(submission).length * Math.max(entries.plain.length, entries.keyed.length)
+    const bytes = endsOf(submission).length * Math.max(packed.length, spelled.length)
     if (addedBytes + bytes > MAX_ADDED_BYTES)
       throw overloaded(
         'A limited token has too many appends in flight: send fewer at once.',
@@ -193,7 +169,7 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
       )
     addedBytes += bytes
     try {
-      return await whole.call(APPEND_CALL, withEntries(submission, entries))
+      return await whole.call(APPEND_CALL, withRestriction(submission, restriction))
     } finally {
       addedBytes -= bytes
     }
@@ -236,21 +212,28 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
   }
 }
 
-/** Copies a submission, with an entry before the expected versions of each append. */
-function withEntries(submission: Uint8Array, { plain, keyed }: Entries): Uint8Array {
+/**
+ * Copies a submission, and adds the restriction to each append. An append with an idempotency key gets the token's own
+ * spelling, under which its key may be stored.
+ */
+function withRestriction(submission: Uint8Array, { packed, spelled }: Restriction): Uint8Array {
   const ends = endsOf(submission)
-  const room = ends.length * Math.max(plain.length, keyed.length)
-  const out = Buffer.allocUnsafe(submission.length + room)
+  const view = viewOf(submission)
+  const out = Buffer.allocUnsafe(
+    submission.length + ends.length * Math.max(packed.length, spelled.length),
+  )
   let [start, at] = [0, 0]
   for (const end of ends) {
-    const entry = (submission[start + APPEND.flags] as number) & APPEND_FLAG.once ? keyed : plain
-    const length = end - start + entry.length
+    // The engine would read the sender's restriction as events or conditions, which no admission has seen.
+    if (view.getUint32(start + APPEND.restrictionLength, true) > 0)
+      throw invalidArgument('submission', 'has a restriction of its own')
+    const added = hasFlag(submission, start, APPEND_FLAG.once) ? spelled : packed
+    const length = end - start + added.length
     out.set(submission.subarray(start, start + APPEND.bytes), at)
-    out.set(entry, at + APPEND.bytes)
-    out.set(submission.subarray(start + APPEND.bytes, end), at + APPEND.bytes + entry.length)
+    out.set(added, at + APPEND.bytes)
+    out.set(submission.subarray(start + APPEND.bytes, end), at + APPEND.bytes + added.length)
     out.writeUInt32LE(length, at + APPEND.length)
-    const count = Math.min(out.readUInt32LE(at + APPEND.expectCount) + 1, 0xffff_ffff)
-    out.writeUInt32LE(count, at + APPEND.expectCount)
+    out.writeUInt32LE(added.length, at + APPEND.restrictionLength)
     start = end
     at += length
   }

@@ -5,7 +5,7 @@ import { hash } from 'node:crypto'
 import { fromNative } from '../../base/errors.js'
 import { Packer } from '../../log/codec/packer.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { writeFilter } from '../../log/read/filter-packer.js'
+import { writeRestriction } from '../../log/read/filter-packer.js'
 import { admits, isExact, mayOverlap } from '../../log/read/patterns.js'
 import { canonicalLimits, isEntityWithin } from '../../native/binding.js'
 
@@ -16,9 +16,9 @@ const NAMELESS = [{ prefix: '\u{10FFFF}' }]
 
 /** Describes the events that a limited token can see and append. */
 export class Restriction {
-  /** The canonical form, as a packed filter. */
+  /** The canonical form, packed for the engine. */
   readonly packed: Uint8Array
-  /** The patterns as the token spells them. Earlier releases have stored its idempotency keys under these. */
+  /** The patterns as the token spells them. Idempotency keys may be stored under this spelling. */
   readonly spelled: Uint8Array
   /** The same for all tokens with the same limits, however they spell them. */
   readonly digest: string
@@ -30,7 +30,7 @@ export class Restriction {
   constructor(patterns: Pick<CheckedFilter, 'entity' | 'scope'>) {
     this.#patterns = patterns
     packer.reset()
-    writeFilter(packer, patterns)
+    writeRestriction(packer, patterns)
     this.spelled = new Uint8Array(packer.written())
     try {
       this.packed = new Uint8Array(canonicalLimits(this.spelled))

@@ -33,7 +33,7 @@ export interface VerifiedToken extends Claim {
 }
 
 /** A verified token, or the reason why it was refused. */
-export type TokenVerdict = VerifiedToken | string
+export type TokenVerdict = VerifiedToken | string | { readonly hasExpired: true }
 
 export class SignedTokens {
   readonly #settings: JwtSettings
@@ -107,7 +107,7 @@ export class SignedTokens {
       const id = jti === undefined ? undefined : comparableId(String(jti))
       verified = { ...this.#claimOf(token, payload), expiresAt: exp * 1000, jti: id, tokenName }
     } catch (error) {
-      if (error instanceof errors.JWTExpired) return 'it has expired, so get a new one'
+      if (error instanceof errors.JWTExpired) return { hasExpired: true }
       if (!mayFetch || !(error instanceof UnknownKey) || this.#fetcher === undefined)
         return (error as Error).message.replace(/\.$/, '')
       const { isDownloading } = this.#fetcher

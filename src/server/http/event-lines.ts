@@ -2,6 +2,6 @@
 import { writeExactLine, writeLine } from '../../features/transfer/ndjson.js'
 import type { HttpExchange } from './exchange.js'
 
-/** The request is a parameter of Accept, because earlier releases ignore that, and CORS always allows it. */
+/** The request is a parameter of Accept, because CORS always allows that header. */
 export const lineWriterOf = ({ headers }: HttpExchange): typeof writeLine =>
   headers.accept?.includes('payload=exact') ? writeExactLine : writeLine

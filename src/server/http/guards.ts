@@ -1,9 +1,10 @@
 // Lets a command over HTTP conflict with deletions, as that of a `Store` does. The response with a fold's events has
 // the deletion epoch in a header, and the caller sends that header back with its append.
+
+import { isRefused } from '../../base/errors.js'
 import { integer } from '../../base/validate/options.js'
 import { inputChanged } from '../../features/folds/commands/command.js'
-import { guardsDeletions } from '../../features/folds/commands/request.js'
-import { isGuardConflict, UNSET } from '../../log/append/guard.js'
+import { UNSET } from '../../log/append/guard.js'
 import type { Appender } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
 import { contextOf } from '../../store.js'
@@ -14,16 +15,16 @@ import type { HttpCall } from './route.js'
 const HEADER = 'tetralog-guard'
 const UNCHECKED = { expiries: UNSET, token: UNSET, follows: UNSET, correction: UNSET }
 
-/** Call this before reading the events. */
+/** Call this before reading the events. A limited token gets no guard, because it may not learn the deletion epoch. */
 export const guardHeaders = (context: StoreContext): object =>
-  guardsDeletions(context) ? { [HEADER]: context.session.native.deletionEpoch } : {}
+  context.isLimited ? {} : { [HEADER]: context.session.native.deletionEpoch }
 
 /** Returns an appender that checks the request's guard, or undefined if the request has none. */
 export function guardedAppender({ store, exchange }: HttpCall): Appender | undefined {
   const header = exchange.headers[HEADER]
   if (header === undefined) return undefined
   const context = contextOf(store, 'execute')
-  if (!guardsDeletions(context)) return undefined
+  if (context.isLimited) return undefined
   const { session, queue, durability } = context
   const deletionEpoch = integer(
     numberOrText(String(header)),
@@ -37,7 +38,7 @@ export function guardedAppender({ store, exchange }: HttpCall): Appender | undef
       queue
         .append(events, options, key, { guard, readBack: undefined, packed: undefined })
         .catch((error) => {
-          throw isGuardConflict(error)
+          throw isRefused(error)
             ? conflictOf(events as NewEvent[], options as AppendOptions)
             : error
         })

@@ -31,7 +31,7 @@ pub(super) fn is_copy(fs: &dyn Fs, path: &Path, part: &Part) -> bool {
         let is_whole = copy.length().ok()? == part.length() && first_page(&*copy)? == header;
         Some(is_whole && last(&*copy)? == last(&*own)?)
     };
-    // A backup is plain, so that earlier releases can open it.
+    // A backup has only plain segments.
     fs.form_of(path) == SegmentForm::Plain && is_same().unwrap_or(false)
 }
 

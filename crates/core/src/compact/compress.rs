@@ -2,7 +2,7 @@
 //! remain valid.
 //!
 //! Invariant: the plain file is removed only after the compressed one is durable, and the manifest
-//! locks out releases that cannot read it.
+//! has the feature bit for it.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -19,8 +19,8 @@ use crate::raw::RawStore;
 const SMALL_BYTES: u64 = 8 << 20;
 
 /// Finds the newest run of sealed segments that total less than half of `segment_max_bytes`. At
-/// least one must already be compacted, so that a log that was never compacted stays readable by
-/// older releases.
+/// least one must already be compacted, so that the files of a log without purged events keep their
+/// names and bytes.
 pub(super) fn next(layout: &Layout, options: &StoreOptions) -> Option<Range<usize>> {
     let sealed = layout.segments.iter().take_while(|segment| segment.is_sealed());
     let sizes: Vec<_> =

@@ -1,7 +1,7 @@
 //! Offloads old segments to the bucket, so that the local log stays within a size limit.
 //!
 //! Invariant: a segment's local form is removed only after its cold file is durable, and the
-//! manifest locks out releases that cannot read it. The caller guarantees that the bucket keeps the
+//! manifest has the feature bit for it. The caller guarantees that the bucket keeps the
 //! object.
 
 use std::sync::Arc;

@@ -331,6 +331,10 @@ pub enum Error {
     /// again.
     #[error("another node has changed what this was decided on")]
     Outdated,
+    /// An append was flagged as refused, or its guard does not hold. The sender knows which, and tells
+    /// its caller the reason.
+    #[error("the append was refused; nothing was written")]
+    Refused,
     /// An error of another node, or of the journal, as the caller has described it.
     #[error("{0}")]
     Relayed(String),
@@ -392,6 +396,7 @@ impl Error {
             Self::Bucket { .. } => "ERR_BUCKET",
             Self::Forbidden { .. } => "ERR_FORBIDDEN",
             Self::Outdated => "ERR_OUTDATED",
+            Self::Refused => "ERR_REFUSED",
             Self::Closed => "ERR_CLOSED",
             Self::Cancelled => "ERR_CANCELLED",
         }

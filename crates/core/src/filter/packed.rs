@@ -1,49 +1,60 @@
-//! The binary encoding of filters in read and append requests.
+//! The binary encoding of filters and restrictions in read and append requests.
 
-use super::{ClockRange, Filter, Pattern};
+use super::{ClockRange, Filter, Pattern, Restriction};
 use crate::codec::{Reader, put_bytes32, put_u32};
 use crate::error::{Argument, Error, FilterField, Result, too_many};
 use crate::json::JsonMatch;
-use crate::layouts::{extension_has, filter_has, pattern_kind, range_has};
+use crate::layouts::{filter_has, pattern_kind, range_has, restriction_has};
 use crate::limits::FILTER_MAX_ITEMS;
 
-/// The prefix of a filter that carries an extension: fact patterns, ids or both.
-const EXTENDED: [u8; 6] = [filter_has::ENTITY, 1, 0, 0, 0, pattern_kind::EXTENSION];
+fn malformed() -> Error {
+    Error::invalid(Argument::Filter, "is malformed")
+}
+
+impl Restriction {
+    /// Reads the patterns of a packed restriction, as they are spelled.
+    pub(super) fn decode_patterns(reader: &mut Reader<'_>) -> Result<Self> {
+        let known = restriction_has::ENTITY | restriction_has::SCOPE;
+        let present = reader.u8().filter(|present| present & !known == 0).ok_or_else(malformed)?;
+        let mut list = |bit: u8, field, parse| {
+            let read = || patterns(reader, field, parse)?.ok_or_else(malformed);
+            (present & bit != 0).then(read).transpose()
+        };
+        Ok(Self {
+            entity: list(restriction_has::ENTITY, FilterField::Entity, entity_pattern as Parse)?,
+            scope: list(restriction_has::SCOPE, FilterField::Scope, scope_pattern)?,
+        })
+    }
+
+    /// Encodes the restriction as [`Restriction::unpack`] reads it.
+    #[must_use]
+    pub fn pack(&self) -> Vec<u8> {
+        let present = self.entity.as_ref().map_or(0, |_| restriction_has::ENTITY)
+            | self.scope.as_ref().map_or(0, |_| restriction_has::SCOPE);
+        let mut packed = vec![present];
+        for patterns in [&self.entity, &self.scope].into_iter().flatten() {
+            put_patterns(&mut packed, patterns);
+        }
+        packed
+    }
+}
 
 impl Filter {
     /// Reads a filter from a packed request.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self> {
-        let malformed = || Error::invalid(Argument::Filter, "is malformed");
-        let (mut fact, mut id) = (None, None);
-        if let Some(rest) = reader.rest().strip_prefix(&EXTENDED) {
-            *reader = Reader::new(rest);
-            let known = extension_has::FACT_PATTERNS | extension_has::IDS;
-            let present =
-                reader.u8().filter(|present| present & !known == 0).ok_or_else(malformed)?;
-            if present & extension_has::FACT_PATTERNS != 0 {
-                let facts = patterns(reader, FilterField::Fact, |text| Ok(text.into()))?;
-                fact = Some(facts.ok_or_else(malformed)?);
-            }
-            if present & extension_has::IDS != 0 {
-                let ids = list(reader, FilterField::Id, |r| Ok(r.array()))?;
-                id = Some(ids.ok_or_else(malformed)?.into_iter().collect());
-            }
-        }
-        let filter = Self::fields(reader)?.ok_or_else(malformed)?;
-        Ok(Self { fact: fact.or(filter.fact), id, ..filter })
+        Self::fields(reader)?.ok_or_else(malformed)
     }
 
     fn fields(reader: &mut Reader<'_>) -> Result<Option<Self>> {
-        let Some(present) = reader.u8() else {
+        let Some(present) = reader.array().map(u16::from_le_bytes) else {
             return Ok(None);
         };
         let mut filter = Self::default();
         if present & filter_has::ENTITY != 0 {
-            filter.entity =
-                patterns(reader, FilterField::Entity, |text| Ok(Pattern::entity(text)))?;
+            filter.entity = patterns(reader, FilterField::Entity, entity_pattern)?;
         }
         if present & filter_has::FACT != 0 {
-            filter.fact = list(reader, FilterField::Fact, |r| Ok(string(r).map(Pattern::Exact)))?;
+            filter.fact = patterns(reader, FilterField::Fact, |text| Ok(text.into()))?;
         }
         if present & filter_has::SCOPE != 0 {
             filter.scope = patterns(reader, FilterField::Scope, scope_pattern)?;
@@ -63,6 +74,10 @@ impl Filter {
         if present & filter_has::METADATA != 0 {
             filter.metadata = json_match(reader, FilterField::Metadata)?;
         }
+        if present & filter_has::ID != 0 {
+            let ids = list(reader, FilterField::Id, |r| Ok(r.array()))?;
+            filter.id = ids.map(|ids| ids.into_iter().collect());
+        }
         let found = [
             (filter_has::ENTITY, filter.entity.is_some()),
             (filter_has::FACT, filter.fact.is_some()),
@@ -72,40 +87,26 @@ impl Filter {
             (filter_has::ALL_TAGS, filter.tags_all.is_some()),
             (filter_has::PAYLOAD, filter.payload.is_some()),
             (filter_has::METADATA, filter.metadata.is_some()),
+            (filter_has::ID, filter.id.is_some()),
         ];
-        let complete = found.iter().all(|(bit, has)| (present & bit != 0) == *has);
-        Ok(complete.then_some(filter))
+        let found: u16 = found.iter().filter(|(_, has)| *has).map(|(bit, _)| bit).sum();
+        Ok((found == present).then_some(filter))
     }
 
     /// Packs the filter as [`Filter::decode`] reads it.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let fact_patterns = self.fact.as_ref().filter(|facts| !facts.iter().all(Pattern::is_exact));
-        let extension = fact_patterns.map_or(0, |_| extension_has::FACT_PATTERNS)
-            | self.id.as_ref().map_or(0, |_| extension_has::IDS);
-        if extension != 0 {
-            out.extend(EXTENDED.into_iter().chain([extension]));
-        }
-        if let Some(patterns) = fact_patterns {
-            put_patterns(out, patterns);
-        }
-        if let Some(ids) = &self.id {
-            put_u32(out, ids.len() as u32);
-            out.extend(ids.iter().flatten());
-        }
         let at = out.len();
-        out.push(0);
+        out.extend([0, 0]);
         let mut present = 0;
-        if let Some(patterns) = &self.entity {
-            present |= filter_has::ENTITY;
-            put_patterns(out, patterns);
-        }
-        if let (Some(facts), None) = (&self.fact, fact_patterns) {
-            present |= filter_has::FACT;
-            put_strings(out, &facts.iter().map(Pattern::prefix).collect::<Vec<_>>());
-        }
-        if let Some(patterns) = &self.scope {
-            present |= filter_has::SCOPE;
-            put_patterns(out, patterns);
+        for (bit, patterns) in [
+            (filter_has::ENTITY, &self.entity),
+            (filter_has::FACT, &self.fact),
+            (filter_has::SCOPE, &self.scope),
+        ] {
+            if let Some(patterns) = patterns {
+                present |= bit;
+                put_patterns(out, patterns);
+            }
         }
         if let Some(range) = &self.clock {
             present |= filter_has::CLOCK;
@@ -134,7 +135,12 @@ impl Filter {
                 put_bytes32(out, wanted.json().as_bytes());
             }
         }
-        crate::codec::patch(out, at, &[present]);
+        if let Some(ids) = &self.id {
+            present |= filter_has::ID;
+            put_u32(out, ids.len() as u32);
+            out.extend(ids.iter().flatten());
+        }
+        crate::codec::patch(out, at, &present.to_le_bytes());
     }
 }
 
@@ -163,11 +169,13 @@ fn string(reader: &mut Reader<'_>) -> Option<String> {
     std::str::from_utf8(reader.bytes32()?).ok().map(str::to_owned)
 }
 
-/// Decodes a list of patterns. `parse` interprets those that the caller wrote as plain strings.
+/// Interprets a pattern that the caller wrote as a plain string.
+type Parse = fn(&str) -> Result<Pattern>;
+
 fn patterns(
     reader: &mut Reader<'_>,
     field: FilterField,
-    parse: fn(&str) -> Result<Pattern>,
+    parse: Parse,
 ) -> Result<Option<Vec<Pattern>>> {
     let invalid = |reason| Error::invalid(Argument::FilterField(field), reason);
     list(reader, field, |reader| {
@@ -181,6 +189,11 @@ fn patterns(
             _ => None,
         })
     })
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a `Parse`")]
+fn entity_pattern(text: &str) -> Result<Pattern> {
+    Ok(Pattern::entity(text))
 }
 
 fn scope_pattern(text: &str) -> Result<Pattern> {

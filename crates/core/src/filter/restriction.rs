@@ -26,14 +26,14 @@ pub struct Restriction {
 }
 
 impl Restriction {
-    /// Decodes a restriction from a packed filter, and puts it in canonical form: patterns are sorted, redundant
+    /// Decodes a packed restriction, and puts it in canonical form: patterns are sorted, redundant
     /// ones are removed, and those for metadata streams come last.
     pub fn unpack(packed: &[u8]) -> Result<Arc<Self>> {
         Self::decode(&mut Reader::new(packed))
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Arc<Self>> {
-        let Filter { mut entity, mut scope, .. } = Filter::decode(reader)?;
+        let Self { mut entity, mut scope } = Self::decode_patterns(reader)?;
         if let Some(patterns) = &mut scope {
             make_canonical(patterns);
         }
@@ -47,14 +47,6 @@ impl Restriction {
             }
         }
         Ok(Arc::new(Self { entity, scope }))
-    }
-
-    /// Encodes the restriction as a packed filter.
-    #[must_use]
-    pub fn pack(&self) -> Vec<u8> {
-        let mut packed = Vec::new();
-        self.patterns().encode(&mut packed);
-        packed
     }
 
     /// Whether the restriction permits an entity.

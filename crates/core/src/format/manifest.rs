@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = "MANIFEST";
 const MAGIC: [u8; 8] = *b"TETRAMAN";
 const FIXED_LEN: usize = 80;
 const ROW_LEN: usize = 16;
-/// Feature: events may be hidden. A release without this feature would show deleted events.
+/// Feature: events may be hidden.
 pub(crate) const TOMBSTONE: u64 = 1;
 /// Feature: retention rules may have hidden events, which uses a separate kind of tombstone.
 pub(crate) const EXPIRY: u64 = 2;
@@ -33,7 +33,7 @@ pub(crate) const PROTECTED: u64 = 32;
 pub(crate) const REDACTED_TAGS: u64 = 64;
 /// Feature: `state/NEXT` names the state log instead of `state/CURRENT`. A backup sets it for a moment.
 pub(crate) const NEXT_STATE: u64 = 128;
-/// Feature: segments may be compressed. A release without this feature would report them as missing.
+/// Feature: segments may be compressed.
 pub(crate) const COMPRESSED: u64 = 256;
 /// Feature: segments may be cold.
 pub(crate) const COLD: u64 = 512;
@@ -50,7 +50,7 @@ const KNOWN: u64 = TOMBSTONE
     | COLD;
 /// The maximum number of segments in a manifest, which no real store reaches.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
-/// Compatible feature: the store has a state log. Versions that do not know it clear the bit.
+/// Compatible feature: the store has a state log.
 const STATE_LOG: u64 = 1;
 /// Read-compatible feature: the store is a cluster node. Writing to it without its journal would assign
 /// positions that other nodes have already used.
@@ -59,6 +59,8 @@ const NODE: u64 = 1;
 /// The contents of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Manifest {
+    /// The store's format, up to [`FORMAT`].
+    pub(crate) format: u32,
     pub(crate) store_id: [u8; 16],
     /// Grows with every change of the list of segments.
     pub(crate) generation: u64,
@@ -131,7 +133,7 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(FIXED_LEN + self.segments.len() * ROW_LEN + 4);
         out.extend_from_slice(&MAGIC);
-        put_u32(&mut out, FORMAT);
+        put_u32(&mut out, self.format);
         put_u32(&mut out, (FIXED_LEN + self.segments.len() * ROW_LEN + 4) as u32);
         let compatible = if self.has_state_log { STATE_LOG } else { 0 };
         for features in [self.incompatible, if self.is_node { NODE } else { 0 }, compatible] {
@@ -213,7 +215,7 @@ impl Manifest {
         let (format, _length) = (reader.u32().unwrap_or(0), reader.u32());
         let (incompatible, read_compatible) =
             (reader.u64().unwrap_or(0), reader.u64().unwrap_or(0));
-        if format != FORMAT || incompatible & !KNOWN != 0 {
+        if !(1..=FORMAT).contains(&format) || incompatible & !KNOWN != 0 {
             return Err(ManifestError::Newer(format!(
                 "the manifest is of format {format}, features 0x{incompatible:x}; this version reads \
                  format {FORMAT}: open the store with a newer version"
@@ -236,6 +238,7 @@ impl Manifest {
             let (read_only, is_node) = (read_compatible & !NODE != 0, read_compatible & NODE != 0);
             let has_state_log = compatible & STATE_LOG != 0;
             Some(Self {
+                format,
                 store_id,
                 generation,
                 created_us,
@@ -263,6 +266,7 @@ mod tests {
 
     fn manifest() -> Manifest {
         Manifest {
+            format: FORMAT,
             store_id: [3; 16],
             generation: 7,
             created_us: 9,

@@ -20,5 +20,6 @@ pub(crate) mod state;
 mod syndrome;
 pub(crate) mod tombstone;
 
-/// The version of the format that this engine writes, and the newest that it reads.
-pub(crate) const FORMAT: u32 = 1;
+/// The format of the stores that this engine writes, and the newest that it reads. The manifest has this number. A
+/// store gets it when it is opened for writing, so that no release that would ignore its records can open it again.
+pub(crate) const FORMAT: u32 = crate::layouts::store_format::NEWEST;

@@ -12,7 +12,7 @@ const UNDELETE: u8 = DELETE + 1;
 const REDACT: u8 = 3;
 const UNREDACT: u8 = REDACT + 1;
 const EXPIRE: u8 = 5;
-/// A redaction that includes tags. Other redactions use `REDACT`, which earlier releases can read.
+/// A redaction that includes tags. Other redactions use `REDACT`.
 const REDACT_FIELDS: u8 = 6;
 const UNREDACT_FIELDS: u8 = REDACT_FIELDS + 1;
 

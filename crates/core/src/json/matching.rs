@@ -19,9 +19,8 @@ use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 /// of the given list, or match the given object recursively. A stored array matches an object if a single item
 /// matches all its members. Equality is that of JavaScript's `===` after `JSON.parse`.
 ///
-/// An *exact* number is compared in all its digits instead of as a double. It is written either with a capital
-/// `E`, which JavaScript never produces, or inside a list as `{"rawJSON":"123"}`. Releases without exact
-/// numbers round the first form and reject the second.
+/// An *exact* number is compared in all its digits instead of as a double. It is written inside a list, as
+/// `{"rawJSON":"123"}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JsonMatch(Arc<ParsedCondition>);
 
@@ -256,7 +255,7 @@ impl Scalars {
         let mut items = Vec::new();
         while scanner.has_next(b']', items.is_empty())? {
             items.push(match scanner.begin()? {
-                Token::Object => (Self::parse_long_number(scanner)?, true),
+                Token::Object => (Self::parse_exact_number(scanner)?, true),
                 item => (item, false),
             });
         }
@@ -264,7 +263,7 @@ impl Scalars {
     }
 
     /// Reads the rest of `{"rawJSON":"123"}`.
-    fn parse_long_number<'a>(scanner: &mut Scanner<'a>) -> Option<Token<'a>> {
+    fn parse_exact_number<'a>(scanner: &mut Scanner<'a>) -> Option<Token<'a>> {
         let is_named = scanner.has_next(b'}', true)? && *scanner.key()?.decoded() == *b"rawJSON";
         let Token::Text(text) = scanner.begin()? else { return None };
         let Cow::Borrowed(digits) = text.decoded() else { return None };
@@ -275,14 +274,14 @@ impl Scalars {
         })
     }
 
-    /// Builds the set. The flag on each item is true if it is already known to be an exact number.
+    /// Builds the set. The flag on each item is true if it is an exact number.
     fn new<'a>(items: impl IntoIterator<Item = (Token<'a>, bool)>) -> Option<Self> {
         let mut scalars = Self::default();
         for (item, is_exact) in items {
             match item {
                 Token::Text(text) => scalars.texts.push(text.decoded().into()),
                 Token::Number(digits) => {
-                    let exact = (is_exact || digits.contains(&b'E')).then(|| Decimal::of(digits));
+                    let exact = is_exact.then(|| Decimal::of(digits));
                     scalars.numbers.push((number(digits)?, exact));
                 }
                 Token::True => scalars.has_true = true,
@@ -369,16 +368,14 @@ mod tests {
 
     #[test]
     fn every_digit_of_an_exact_number_counts() {
-        for wanted in
-            [r#"{"a":1420000000000000001E0}"#, r#"{"a":[{"rawJSON":"1420000000000000001"}]}"#]
-        {
-            assert!(matches(wanted, r#"{"a":1420000000000000001}"#));
-            assert!(matches(wanted, r#"{"a":1.4200000000000000010e18}"#));
-            assert!(!matches(wanted, r#"{"a":1420000000000000002}"#));
-            assert!(!matches(wanted, r#"{"a":{"rawJSON":"1420000000000000001"}}"#));
-        }
-        assert!(!matches(r#"{"a":1E0}"#, r#"{"a":1.000000000000000001}"#));
-        assert!(matches(r#"{"a":[1,1E0]}"#, r#"{"a":1.000000000000000001}"#));
+        let wanted = r#"{"a":[{"rawJSON":"1420000000000000001"}]}"#;
+        assert!(matches(wanted, r#"{"a":1420000000000000001}"#));
+        assert!(matches(wanted, r#"{"a":1.4200000000000000010e18}"#));
+        assert!(!matches(wanted, r#"{"a":1420000000000000002}"#));
+        assert!(!matches(wanted, r#"{"a":{"rawJSON":"1420000000000000001"}}"#));
+        assert!(!matches(r#"{"a":[{"rawJSON":"1"}]}"#, r#"{"a":1.000000000000000001}"#));
+        assert!(matches(r#"{"a":1E0}"#, r#"{"a":1.000000000000000001}"#));
+        assert!(matches(r#"{"a":[1,{"rawJSON":"1"}]}"#, r#"{"a":1.000000000000000001}"#));
         for item in [r#"{"rawJSON":"x"}"#, r#"{"rawJSON":"1 1"}"#, r#"{"raw":"1"}"#, "{}"] {
             let wanted = format!(r#"{{"a":[{item}]}}"#);
             assert!(JsonMatch::parse(&wanted, FilterField::Payload).is_err(), "{wanted}");

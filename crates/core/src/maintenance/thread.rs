@@ -355,9 +355,12 @@ impl MaintenanceThread {
         self.note(|manifest| manifest.incompatible &= !NEXT_STATE)
     }
 
-    /// Records features in the manifest, so that releases which lack them refuse to open the store.
+    /// Records features in the manifest before they are used, together with this engine's format.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
-        self.note(|manifest| manifest.incompatible |= features)
+        self.note(|manifest| {
+            manifest.format = crate::format::FORMAT;
+            manifest.incompatible |= features;
+        })
     }
 
     pub(crate) fn is_node(&self) -> bool {

@@ -79,7 +79,7 @@ pub(super) fn pack(rows: &[(ListedDeletion, bool)], last: bool) -> Vec<u8> {
     out
 }
 
-/// Appends the extent of a deletion. Extents come after all rows, so older clients ignore them.
+/// Appends the extent of a deletion. Extents come after all rows, because their sizes vary.
 ///
 /// An extent has the first and the last position as f64 (NaN without events), the number of redacted tags as u32 (the
 /// largest for all), and a counted list of names: the redacted members, or the retention rule.

@@ -141,7 +141,7 @@ impl RawStore {
         let maintenance =
             MaintenanceThread::new(Arc::clone(shared), Arc::clone(&durable), manifest, spare);
         let writer = Writer::new(shared, Arc::new(maintenance), durable, page, recovered)?;
-        // A repair may have recreated the manifest without its feature bits.
+        // This upgrades the store's format. A repair may also have recreated the manifest without its feature bits.
         writer.note_features(self.shared.layout().features())?;
         self.writer = Some(Arc::new(writer));
         *self.deletion_copy.lock() = DeletionCopy::open(&self.shared);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::names::{UNFINISHED, find_foreign, refuse_changed_case};
 use super::torn::settle_names_above;
 use crate::error::{AtPath, Error, ON_NETWORK, Result};
+use crate::format::FORMAT;
 use crate::format::manifest::{self, Manifest, PROTECTED};
 use crate::format::published::{HeadContents, PublishedPage};
 use crate::fs::{Fs, Kind, OpenMode};
@@ -98,6 +99,7 @@ pub(crate) fn create(shared: &Shared) -> Result<Manifest> {
     shared.fs.sync_dir(&segments).at(&segments)?;
     shared.fs.sync_dir(&shared.directory).at(&shared.directory)?;
     let manifest = Manifest {
+        format: FORMAT,
         store_id: shared.store_id,
         generation: 1,
         created_us: header.created_us,

@@ -83,6 +83,7 @@ pub(super) fn from_segments(
     });
     let published = PublishedPage::open(fs, directory).and_then(|page| page.read());
     Ok(Some(Manifest {
+        format: crate::format::FORMAT,
         store_id: first.store_id,
         generation: published.map_or(last, |published| published.manifest_generation) + 1,
         created_us: first.created_us,

@@ -8,7 +8,7 @@ use crate::change::{COMPLETE, Change, Commit, Extent, bytes_of, complete_value};
 use crate::codec::Reader;
 use crate::error::{Error, JournalFault, Result};
 use crate::format::state::{StateKind, StateValue};
-use crate::state::{CORRECTION, entity_of_encrypted, is_kept_snapshot};
+use crate::state::entity_of_encrypted;
 
 /// Bytes of values of several changes that are written together.
 const TOGETHER_BYTES: usize = 4 << 20;
@@ -42,13 +42,6 @@ fn applied_index_value(extent: Extent, saved: &[u8]) -> StateValue<'_> {
 fn concerns_rules(one: &StateValue<'_>) -> bool {
     matches!(one.kind, StateKind::Retention | StateKind::Model)
         || one.kind == StateKind::Snapshot && one.value.is_none()
-}
-
-/// Finds a named snapshot that a program has saved without recording a correction, as 0.2.0 does.
-fn unrecorded_correction<'a>(values: &'a [StateValue<'a>]) -> Option<&'a StateValue<'a>> {
-    let mut snapshots = values.iter().filter(|one| one.kind == StateKind::Snapshot);
-    let saved = snapshots.clone().find(|one| is_kept_snapshot(one.name))?;
-    snapshots.all(|one| one.name != CORRECTION).then_some(saved)
 }
 
 impl Node<'_> {
@@ -96,8 +89,8 @@ impl Node<'_> {
     /// index after the last change. It is saved if the changes set values, or if `is_due` is set.
     ///
     /// Returns the changed values that the caller must react to: those of the kind `Node`, and
-    /// other nodes' changes that affect retention or are unrecorded corrections. After an error,
-    /// the same changes may be applied again.
+    /// other nodes' changes that affect retention. After an error, the same changes may be applied
+    /// again.
     pub fn apply(
         self,
         changes: &[&[u8]],
@@ -132,7 +125,6 @@ impl Node<'_> {
             let value =
                 |one: &StateValue<'_>| ChangedValue { kind: one.kind, name: one.name.to_owned() };
             reported.extend(own.iter().filter(is_reported).map(value));
-            reported.extend(unrecorded_correction(&own).filter(|_| !is_own).map(value));
             (extent, bytes, has_values) =
                 (commit.end(), bytes + own_bytes, has_values || !own.is_empty());
             values.extend(own);

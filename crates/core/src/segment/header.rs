@@ -4,13 +4,15 @@ use super::{ELSEWHERE, NO_HEADER};
 use crate::chain;
 use crate::codec::{Reader, patch, put_u32, put_u64};
 use crate::format::checksum::Checksum;
+use crate::format::correction;
 use crate::format::mac::{MAC_LEN, MacDomain, Tag};
-use crate::format::{FORMAT, correction};
 use crate::host::Host;
 use crate::integrity::{Integrity, KeyId};
 
 /// Bytes of the header page; the first frame starts after it.
 pub(crate) const HEADER_PAGE: u64 = 4096;
+/// The format of a segment, which is the same in all formats of a store.
+const FORMAT: u32 = 1;
 /// First bytes of every segment.
 const MAGIC: [u8; 8] = *b"TETRALOG";
 /// Feature: content was removed from the file, and some records are purge stubs.

@@ -19,7 +19,6 @@ use crate::format::anchor::{Anchor, AnchorKind, Anchors};
 use crate::host::random_uuid;
 use crate::raw::nothing;
 
-/// Nodes of earlier releases reject a new kind of value, but keep unknown names of this kind.
 const KIND: StateKind = StateKind::Node;
 /// The anchor of the last change of rules. An empty value counts as none.
 const RULES: &str = "anchor/rules";
@@ -171,7 +170,7 @@ impl StateLog<'_> {
     }
 
     /// Anchors the current rules of a protected store, if a crash left their change unconfirmed or
-    /// only earlier releases have written the state log.
+    /// the state log is from before there were anchors.
     pub fn anchor_rules(self) -> Result<()> {
         if !self.is_protected() || self.store.check_writable().is_err() {
             return Ok(());

@@ -9,7 +9,6 @@ use crate::index::IndexDefinition;
 use crate::query::DefinitionSource;
 use crate::raw::RawStore;
 
-/// Nodes of earlier releases reject a new kind of value, but keep unknown names of this kind.
 const KIND: StateKind = StateKind::Node;
 /// Begins the name of each definition.
 const PREFIX: &str = "index/";

@@ -39,9 +39,7 @@ use crate::raw::RawStore;
 pub(crate) use current::Current;
 pub(crate) use indexes::DefinitionLoader;
 use name::prefix_of;
-pub(crate) use name::{
-    CORRECTION, entity_of_encrypted, is_kept_snapshot, snapshot_name, snapshots_of,
-};
+pub(crate) use name::{entity_of_encrypted, snapshot_name, snapshots_of};
 use state_store::Entry;
 pub(crate) use state_store::{StateStore, directory_of};
 use value::StoredValue;
@@ -492,8 +490,8 @@ impl<'a> StateLog<'a> {
     }
 }
 
-/// Records in the manifest that the store has a state log, damaged or not, because an older release
-/// may have cleared that flag. In an interrupted backup, first finishes the switch to the new state
+/// Records in the manifest that the store has a state log, damaged or not, because a repair or an
+/// early 0.1.0 may have cleared that flag. In an interrupted backup, first finishes the switch to the new state
 /// log.
 pub(crate) fn note_if_there(store: &RawStore) -> Result<()> {
     if switch::is_staged(store.fs(), store.directory())? {

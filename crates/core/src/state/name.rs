@@ -49,15 +49,6 @@ pub(super) fn is_cut(entity: &str) -> bool {
     !entity.ends_with(MARK)
 }
 
-/// The snapshot value that tells all processes to drop the states that they have in memory.
-pub(crate) const CORRECTION: &str = "correction";
-
-/// Whether a name is that of a fold's snapshot with its version, which only a program saves.
-pub(crate) fn is_kept_snapshot(name: &str) -> bool {
-    let Some((key, version)) = name.rsplit_once('\0') else { return false };
-    key.starts_with("entity\0") && !key.ends_with('\0') && !version.is_empty()
-}
-
 /// Whether a name is one that [`snapshot_name`] returns.
 pub(super) fn is_newest_snapshot(name: &str) -> bool {
     name.starts_with("entity\0") && name.ends_with('\0')

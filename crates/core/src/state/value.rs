@@ -79,7 +79,7 @@ pub(super) fn is_set(event: &BatchEvent) -> bool {
 }
 
 /// Builds the marker event for a lost value. Its payload is the value's name, and it has no
-/// metadata. Older releases treat it as a damaged value.
+/// metadata.
 pub(super) fn lost(entity: String, name: String) -> BatchEvent {
     BatchEvent {
         position: 0,

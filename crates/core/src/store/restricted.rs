@@ -20,7 +20,7 @@ pub struct Fingerprint {
 }
 
 impl Store {
-    /// Like [`Store::appended`], for an append that had a restriction. `limits` is that as a packed filter.
+    /// Like [`Store::appended`], for an append that had a restriction. `limits` is its packed form.
     pub fn appended_within(&self, limits: &[u8], id: &[u8; 16]) -> Result<Option<StoredAppend>> {
         let keys = KeySpace::new(&*Restriction::unpack(limits)?, limits);
         keys.spellings_of(id).find_map(|key| self.appended_for(&key).transpose()).transpose()

@@ -34,7 +34,7 @@ impl SubmissionBuilder {
             (append::SEQUENCE, &sequence.to_le_bytes()),
             (append::DURABILITY, &[durability]),
             (append::EXPECT_KIND, &[kind]),
-            (append::FLAGS, &flags.to_le_bytes()),
+            (append::FLAGS, &[flags]),
             (append::EXPECT_VERSION, &version.to_le_bytes()),
             (append::EVENT_COUNT, &count(events.len())),
             (append::EXPECT_COUNT, &count(options.expected_by_entity.len())),

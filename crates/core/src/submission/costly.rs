@@ -3,12 +3,11 @@
 
 use std::ops::Range;
 
-use super::restricted::AppendRestriction;
-use super::{Guard, read_condition, read_map, split};
-use crate::codec::{Reader, u16_at, u32_at};
+use super::{Preconditions, read_condition, split};
+use crate::codec::{Reader, u32_at};
 use crate::filter::{Filter, Pattern};
 use crate::json::JsonMatch;
-use crate::layouts::{append, append_flag};
+use crate::layouts::append;
 
 /// Conditions are not costly if together they inspect at most this many events.
 const FEW_EVENTS: u64 = 4096;
@@ -63,15 +62,7 @@ fn at_conditions(bytes: &[u8]) -> Option<Reader<'_>> {
     let mut reader = Reader::new(bytes);
     let fixed =
         reader.take(append::BYTES).filter(|fixed| u32_at(fixed, append::CONDITION_COUNT) > 0)?;
-    let mut expected = u32_at(fixed, append::EXPECT_COUNT) as usize;
-    if expected > 0 && AppendRestriction::read(&mut reader).ok()?.is_some() {
-        expected -= 1;
-    }
-    if u16_at(fixed, append::FLAGS) & append_flag::GUARDED == 0 {
-        read_map(&mut reader, expected).ok()??;
-    } else {
-        Guard::read(&mut reader, expected)?;
-    }
+    Preconditions::read(&mut reader, fixed).ok()??;
     Some(reader)
 }
 

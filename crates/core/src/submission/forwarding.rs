@@ -1,7 +1,7 @@
 //! Prepares packed appends for forwarding to another node.
 
 use super::{Durability, TOKEN_MASK, set_length};
-use crate::codec::{patch, u16_at};
+use crate::codec::{patch, u8_at};
 use crate::host::Host;
 use crate::layouts::{append, append_flag, durability, packed, retry_header};
 use crate::options::StoreOptions;
@@ -39,7 +39,7 @@ impl RetryContext<'_> {
 
 /// Whether the sender of a packed append has sent it before.
 pub(crate) fn is_repeated(bytes: &[u8]) -> bool {
-    u16_at(bytes, append::FLAGS) & append_flag::REPEATED != 0
+    u8_at(bytes, append::FLAGS) & append_flag::REPEATED != 0
 }
 
 /// Copies a packed append with another sequence number, and with a retry header if it has none.
@@ -48,14 +48,14 @@ pub(crate) fn pack_for_forwarding(
     sequence: u32,
     retry_context: &RetryContext<'_>,
 ) -> Vec<u8> {
-    let flags = u16_at(bytes, append::FLAGS);
+    let flags = u8_at(bytes, append::FLAGS);
     let has_retry_header = flags & append_flag::HAS_RETRY_HEADER != 0;
     let mut forwarded = if has_retry_header {
         bytes.to_vec()
     } else {
         [bytes, &retry_context.retry_header()].concat()
     };
-    patch(&mut forwarded, append::FLAGS, &(flags | append_flag::HAS_RETRY_HEADER).to_le_bytes());
+    patch(&mut forwarded, append::FLAGS, &[flags | append_flag::HAS_RETRY_HEADER]);
     patch(&mut forwarded, append::SEQUENCE, &sequence.to_le_bytes());
     set_length(&mut forwarded);
     forwarded
@@ -64,7 +64,7 @@ pub(crate) fn pack_for_forwarding(
 /// Copies a packed append that has a retry header, and marks it as a retry.
 pub(crate) fn as_repeated(bytes: &[u8]) -> Vec<u8> {
     let mut repeated = bytes.to_vec();
-    let flags = u16_at(bytes, append::FLAGS) | append_flag::REPEATED;
-    patch(&mut repeated, append::FLAGS, &flags.to_le_bytes());
+    let flags = u8_at(bytes, append::FLAGS) | append_flag::REPEATED;
+    patch(&mut repeated, append::FLAGS, &[flags]);
     repeated
 }

@@ -2,15 +2,15 @@
 //! restrictions are equivalent.
 //!
 //! The ids of a keyed append are derived from its key and the packed restriction. One restriction
-//! can be spelled in several ways. Older releases pack it as the token spells it, and old and new
-//! nodes must still find each other's keys. So a key is looked up under the token's own spelling
-//! and under all usual spellings of its canonical form. It is stored under a usual one, preferably
-//! the token's own. The set of usual spellings is part of the format.
+//! can be spelled in several ways. Version 0.1.0 stored keys under the token's own spelling, so a
+//! key is looked up under that one, and under all usual spellings of the canonical form. It is
+//! stored under a usual one, preferably the token's own. The set of usual spellings is part of the
+//! format.
 
 use crate::codec::{put_bytes32, put_u32};
 use crate::derived_id::derive_ids;
 use crate::filter::{Pattern, Restriction};
-use crate::layouts::{filter_has, pattern_kind};
+use crate::layouts::{pattern_kind, restriction_has};
 
 /// Each spelling costs a lookup. A restriction that would have more is spelled in its canonical
 /// order only.
@@ -22,7 +22,7 @@ const MAX_SPELLINGS: usize = 24;
 pub(crate) struct KeySpace(Vec<Vec<u8>>);
 
 impl KeySpace {
-    /// `own` is the packed filter from which the restriction was read.
+    /// `own` is the packed form from which the restriction was read.
     pub(crate) fn new(within: &Restriction, own: &[u8]) -> Self {
         let mut all = usual_spellings(within);
         match all.iter().position(|one| one == own) {
@@ -55,7 +55,7 @@ type SpelledPattern = (u8, String);
 fn usual_spellings(within: &Restriction) -> Vec<Vec<u8>> {
     let entity = within.entity.as_ref().map(|_| styles(within.streams(), entity_as_string));
     let scope = within.scope.as_ref().map(|patterns| styles(patterns.iter(), scope_as_string));
-    let lists = [(filter_has::ENTITY, entity), (filter_has::SCOPE, scope)];
+    let lists = [(restriction_has::ENTITY, entity), (restriction_has::SCOPE, scope)];
     let lists = || lists.iter().filter_map(|(bit, styles)| Some((*bit, styles.as_ref()?)));
     let count = lists().try_fold(1, |count: usize, (_, styles)| {
         let length = styles.first().map_or(0, Vec::len);

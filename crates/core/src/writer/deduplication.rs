@@ -15,7 +15,7 @@ use crate::submission::{RetryHeader, TOKEN_MASK};
 /// The minimum number of recent retry tokens to remember.
 const REMEMBERED: usize = 1 << 16;
 /// Marks a refused token whose retry was stored. The log cannot stop its late original once those
-/// events are purged. Earlier releases never match a token with this bit.
+/// events are purged.
 pub(super) const WAS_STORED: u64 = TOKEN_MASK + 1;
 
 /// The deduplication tokens that the writer keeps in memory.

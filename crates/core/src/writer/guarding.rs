@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::sequencer::Sequencer;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
 use crate::format::tombstone::Removal;
 use crate::log::View;
@@ -20,10 +20,9 @@ impl Sequencer {
     /// Fails if the append has a guard that does not hold.
     pub(super) fn check_guard(&self, append: &Append<'_>, view: &View) -> Result<()> {
         let Some(guard) = &append.guard else { return Ok(()) };
-        let holds = guard.is_valid
-            && guard.follows.is_none_or(|token| self.tokens.followed.has(token))
+        let holds = guard.follows.is_none_or(|token| self.tokens.followed.has(token))
             && !self.is_input_changed(append, guard, view)?;
-        if holds { Ok(()) } else { Err(Guard::conflict()) }
+        if holds { Ok(()) } else { Err(Error::Refused) }
     }
 
     fn is_input_changed(

@@ -193,7 +193,7 @@ impl Writer {
         !self.sequencer.is_locked() && self.queue.is_empty()
     }
 
-    /// Records features in the manifest, so that releases which lack them refuse to open the store.
+    /// Records features in the manifest before they are used, together with this engine's format.
     pub(crate) fn note_features(&self, features: u64) -> Result<()> {
         self.maintenance.note_features(features)
     }

@@ -1,6 +1,6 @@
-//! Validates an append and adds it to the group. The checks come in this order: ids, expected versions,
-//! the guard, conditions, the highest position. `Append::decode` has checked the arguments and their limits. Any
-//! verdict takes effect only when everything that it depends on is released.
+//! Validates an append and adds it to the group. The checks come in this order: ids, a refusal, expected
+//! versions, the guard, conditions, the highest position. `Append::decode` has checked the arguments and their limits.
+//! Any verdict takes effect only when everything that it depends on is released.
 
 use smallvec::SmallVec;
 
@@ -49,7 +49,9 @@ impl Sequencer {
             return Ok(Verdict::CommitFirst);
         }
         let given_ids = append.events.first().is_some_and(|event| event.id.is_some());
-        let needs_search = !append.unless.is_empty() && !self.conditions_hold_by_heads(append)?;
+        let needs_search = !append.unless.is_empty()
+            && !append.is_refused
+            && !self.conditions_hold_by_heads(append)?;
         if needs_search && self.group.count() > UNINDEXED_EVENTS && self.uses_declared_index(append)
         {
             return Ok(Verdict::CommitFirst);
@@ -67,6 +69,9 @@ impl Sequencer {
             IdSearch::New => {}
             IdSearch::Duplicate(receipt) => return Ok(Verdict::NothingToWrite(receipt)),
             IdSearch::InGroup => return Ok(Verdict::CommitFirst),
+        }
+        if append.is_refused {
+            return Err(Error::Refused);
         }
         let slots = self.check_expected(append, &view)?;
         self.check_guard(append, &view)?;

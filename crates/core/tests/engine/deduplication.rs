@@ -13,7 +13,7 @@ fn with_retry_header(entity: &str, token: u32, is_repeated: bool) -> Vec<u8> {
     let options = AppendOptions { expected: Some(Expected::None), ..AppendOptions::default() };
     let mut bytes = packed(&[event(entity, "made", b""), event(entity, "paid", b"")], &options);
     let flags = append_flag::HAS_RETRY_HEADER | if is_repeated { append_flag::REPEATED } else { 0 };
-    bytes[layouts::append::FLAGS] |= flags as u8;
+    bytes[layouts::append::FLAGS] |= flags;
     let token = f64::from(token).to_le_bytes();
     bytes.extend(layouts::packed::<{ retry_header::BYTES }>(&[(retry_header::TOKEN, &token)]));
     set_length(&mut bytes);

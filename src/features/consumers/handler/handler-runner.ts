@@ -154,6 +154,7 @@ export class HandlerRunner implements DeliveryStrategy {
         cause: 'crash',
         message,
         error: new Error(message),
+        isOwnMessage: true,
         attempts: crashes,
       })
     } else if (this.#crashes.begin(event.position, key.record !== undefined)) {

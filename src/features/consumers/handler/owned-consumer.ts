@@ -67,11 +67,11 @@ export class OwnedConsumer implements Consumer {
   }
 
   private constructor(job: HandlerJob, onEnd: () => void) {
-    const { context, name, holder, options } = job
+    const { context, name, owner, options } = job
     this.#job = job
     this.#alive.set(true)
     this.#ownership = new Ownership<LogConsumer>({
-      ...{ context, name, holder },
+      ...{ context, name, owner },
       prepare: (lost) => this.#prepare(lost),
       standBy: () => this.#standBy(),
       checkRestored: () => job.newestDelivery.refuseIfLost(),

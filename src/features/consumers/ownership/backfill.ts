@@ -41,14 +41,14 @@ export async function beginStandby(
   position: number | undefined,
   isNew: boolean,
 ): Promise<Standby> {
-  const { context, name, filters, holder } = job
+  const { context, name, filters, owner } = job
   const record = await readRecord(context.state, name).catch(() => undefined)
   if (record === undefined)
     return { since: undefined, after: positionOf(checkpointBefore(job.start)) }
   if (isNew) refuseWithoutDue(name, record, job.options)
-  const { since, holder: owner } = record
-  const isOwnProcess = owner?.startedAt === holder.startedAt && owner?.pid === holder.pid
-  if (isOwnProcess && owner.holding !== holder.holding) await warnOfOwnProcess(job)
+  const { since, owner: running } = record
+  const isOwnProcess = running?.startedAt === owner.startedAt && running?.pid === owner.pid
+  if (isOwnProcess && running.holding !== owner.holding) await warnOfOwnProcess(job)
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = filtersIdOf(filters)
   if (waits === filtersIdOf(record.filters)) return { since, after }

@@ -74,7 +74,7 @@ export async function erasePeriods(
 }
 
 /**
- * Sends a note to the writer. It never rejects, because the consumer must also run on older servers without this call.
+ * Sends a note to the writer. It never rejects, because the consumer must run even if the note cannot be stored.
  */
 export function sendNote(
   { writer }: StoreContext,

@@ -58,10 +58,8 @@ export type AskHere = (name: string, request: ConsumerRequest) => Promise<OwnerR
 
 /** A call of `HOLD_CONSUMER` that has got the name. */
 interface Holding {
-  readonly holder: Owner
+  readonly owner: Owner
   readonly call: OwnerCall
-  /** The requests that may make it save, and that it has not answered yet. */
-  readonly requests: Set<Promise<unknown>>
 }
 
 /** The permission to save a consumer's records. */
@@ -111,15 +109,15 @@ export class ConsumerOwners {
   }
 
   /** Makes the caller the owner as soon as the name is free, until the call is aborted. */
-  async hold(name: string, holder: Owner, call: OwnerCall): Promise<void> {
+  async hold(name: string, owner: Owner, call: OwnerCall): Promise<void> {
     const { signal } = call
-    const own = { holder, call, requests: new Set<Promise<unknown>>() }
+    const own = { owner, call }
     let isStandby = false
     while (!signal?.aborted) {
-      const previous = (await readRecord(this.#state, name))?.holder
+      const previous = (await readRecord(this.#state, name))?.owner
       const taken = this.#taken.get(name)
-      const isOwn = (this.#grants.get(name)?.holding ?? previous?.holding) === holder.holding
-      const isAwaited = [holder.holding, REVOKED + holder.holding].includes(previous?.holding ?? '')
+      const isOwn = (this.#grants.get(name)?.holding ?? previous?.holding) === owner.holding
+      const isAwaited = [owner.holding, REVOKED + owner.holding].includes(previous?.holding ?? '')
       const isReserved = !isAwaited && this.#mayReconnect(name, previous)
       const isFree = isOwn || (taken === undefined && !isReserved)
       if (isFree) return this.#run(name, own, !isStandby && call.isRepeated === true && !isOwn)
@@ -133,7 +131,7 @@ export class ConsumerOwners {
 
   /** `isOutdated` is set for a caller that reconnects without a grant, and so must discard its state in memory. */
   async #run(name: string, own: Holding, isOutdated: boolean): Promise<void> {
-    const { holder, call } = own
+    const { owner, call } = own
     const isWanted = (): boolean => !call.signal?.aborted && this.#taken.get(name) === own
     this.#taken.set(name, own)
     // Release synchronously on abort, so that the name is already free when `close()` resolves.
@@ -147,17 +145,15 @@ export class ConsumerOwners {
         await call.ask?.({ to: 'standBy' })
       }
       while (isWanted()) {
-        const grant = this.#grant(name, holder.holding)
+        const grant = this.#grant(name, owner.holding)
         const { signal } = grant.ended
         const begin: RecordsUpdate<void> = async (tokens) => {
-          // An owner of an earlier release can finish a request from its old memory even after it has stood by.
-          if (own.requests.size > 0) await Promise.allSettled(own.requests)
           grant.tokens = tokens
           // The owner must be able to read everything that was saved or changed before its grant.
           await this.#changing.run(name, () => this.#state.settled())
           if (isWanted() && !signal.aborted) await call.ask?.({ to: 'run' })
         }
-        if (this.#nodes) return await this.#nodes.run(name, holder.holding, call, begin)
+        if (this.#nodes) return await this.#nodes.run(name, owner.holding, call, begin)
         await begin([])
         await aborted(call.signal, signal)
         if (isWanted()) await call.ask?.({ to: 'standBy' })
@@ -211,7 +207,7 @@ export class ConsumerOwners {
   async commit(name: string, holding: string, values: readonly NewValue[]): Promise<void> {
     const recorded = this.#grants.has(name) ? undefined : await readRecord(this.#state, name)
     const grant = this.#grants.get(name)
-    if ((grant?.holding ?? recorded?.holder?.holding) !== holding) throw this.#runningError(name)
+    if ((grant?.holding ?? recorded?.owner?.holding) !== holding) throw this.#runningError(name)
     const tokens = grant ? grant.tokens : []
     if (tokens === undefined) throw this.#runningError(name)
     if (!this.#isHere(name) || tokens[0] !== this.#nodes?.fencingTokenOf(name))
@@ -243,7 +239,7 @@ export class ConsumerOwners {
   }
 
   /**
-   * Returns the `holder` for a record that is changed without its owner. If that owner may still be handling events, the
+   * Returns the `owner` for a record that is changed without its owner. If that owner may still be handling events, the
    * name stays reserved for it. But its id no longer matches, so every writer refuses its saves until it has loaded the
    * record again.
    */
@@ -299,7 +295,7 @@ export class ConsumerOwners {
   async #askHere(name: string, request: ConsumerRequest): Promise<OwnerReply> {
     const own = this.#taken.get(name)
     if (own === undefined) return undefined
-    const { call, requests } = own
+    const { call } = own
     // Owners recognise these requests by the property `given`. If it is undefined, it is lost between nodes, so restore it.
     const ask = async () => call.ask?.({ ...request, given: request.given })
     const answer = ask().catch((error: unknown) => {
@@ -308,15 +304,12 @@ export class ConsumerOwners {
       return undefined
     })
     if (request.to === 'upTo' || !call.isOverRpc) return answer
-    const forget = (): void => void requests.delete(answer)
-    requests.add(answer)
-    answer.then(forget, forget)
     return within(answerMs(request), answer, undefined)
   }
 
   #runningError(name: string): Error {
     if (!this.#isHere(name)) return consumerRunning(name, undefined, 'node')
-    const holder = this.#taken.get(name)?.holder
-    return consumerRunning(name, holder?.host === hostname() ? holder.pid : undefined, 'elsewhere')
+    const owner = this.#taken.get(name)?.owner
+    return consumerRunning(name, owner?.host === hostname() ? owner.pid : undefined, 'elsewhere')
   }
 }

@@ -51,7 +51,7 @@ export interface Run {
 export interface Role<R extends Run> {
   readonly context: StoreContext
   readonly name: string
-  readonly holder: Owner
+  readonly owner: Owner
   /** Replaces the call `HOLD_CONSUMER`, for an owner inside the writer. */
   hold?(call: OwnerCall): Promise<void>
   /** Set if the ownership ends with its first run, or instead of going on standby. */
@@ -115,9 +115,9 @@ export class Ownership<R extends Run> {
 
   #hold(ask: Ask): void {
     const role = this.#role
-    const { context, name, holder } = role
+    const { context, name, owner } = role
     const call = { signal: this.signal, ask }
-    const holding = role.hold?.(call) ?? context.writer.call(HOLD_CONSUMER, { name, holder }, call)
+    const holding = role.hold?.(call) ?? context.writer.call(HOLD_CONSUMER, { name, owner }, call)
     holding.catch((error: unknown) => {
       this.#lost.abort(error)
       if (isLogReplaced(error)) void this.#transition(() => this.#holdAgain(ask))

@@ -9,11 +9,8 @@ import type { OwnerProgress } from '../progress.js'
 /** The methods that the writer can call on a running consumer. */
 export interface RunningConsumerCalls {
   progress(): Promise<OwnerProgress>
-  /**
-   * Saves all changes so far. Returns the time of the call on the consumer's clock, except from an owner of RPC version
-   * 1.
-   */
-  saved(): Promise<number | undefined>
+  /** Saves all changes so far. */
+  saved(): Promise<void>
   retry(key: string | undefined, only?: ParkedSelection): Promise<number>
   skip(key: string, only?: ParkedSelection): Promise<boolean>
   /** Saves a key again after its events were deleted or redacted. See `passDeleted()` in `parked.ts`. */

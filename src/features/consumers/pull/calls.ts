@@ -30,22 +30,13 @@ export const CREATE_CONSUMER: CallDeclaration<PullDefinition, void> = {
   writes: 'checkpoint',
 }
 
-/** `CREATE_CONSUMER` for a definition with `due`. Older writers, which would ignore that option, reject this name. */
-export const CREATE_TIMED: typeof CREATE_CONSUMER = {
-  ...CREATE_CONSUMER,
-  name: 'createTimedConsumer',
-}
-
 /** Identifies a worker, which is one call of `consume()` with `distribute`. */
 export interface WorkerIdentity {
   readonly id: string
   /** A digest of its filters, order and `due`. The worker gets events only while the consumer's digest is the same. */
   readonly selection: string
-  // Workers of earlier releases omit the remaining fields.
-  readonly host?: string | undefined
-  readonly pid?: number | undefined
-  /** Whether its renewals report if the handler has started. */
-  readonly reportsStart?: boolean | undefined
+  readonly host: string
+  readonly pid: number
 }
 
 export interface ReceiveRequest {
@@ -76,8 +67,6 @@ export interface ReceiveReply extends PullStatus {
   readonly leaseMs: number
   /** See `Origin.generation`. */
   readonly generation: number
-  /** Missing if the dispatcher belongs to a release without `RetryLater`. */
-  readonly canDefer?: true
   readonly durability?: DeliveryDurability | undefined
   /** In a cluster, the id of the lease under which the granting node runs the consumer. */
   readonly nodeLease?: string | undefined
@@ -135,9 +124,6 @@ export const SETTLE: CallDeclaration<SettleRequest, SettleReply> = {
   right: 'append',
   lasts: 'long',
 }
-
-/** `SETTLE` for entries that include `defer`. Older writers, which lack that action, reject this name. */
-export const SETTLE_DEFERRING: typeof SETTLE = { ...SETTLE, name: 'settleDeferring' }
 
 /**
  * A request to a consumer's dispatcher, which may run on another node. `upTo` is the head of the log as the caller sees

@@ -23,7 +23,6 @@ import { warnOfRules } from '../timer-expiry.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
   CREATE_CONSUMER,
-  CREATE_TIMED,
   type Grant,
   RECEIVE,
   type ReceiveReply,
@@ -57,10 +56,9 @@ export async function createConsumer(
   const durability = context.durability.resolveForDelivery(options.pull.durability)
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
   const create = async (): Promise<void> => {
-    await writer.call(options.due ? CREATE_TIMED : CREATE_CONSUMER, {
+    await writer.call(CREATE_CONSUMER, {
       ...options,
-      // An earlier release refuses this member even if it is undefined.
-      pull: { ...options.pull, ...(durability && { durability }) },
+      pull: { ...options.pull, durability },
       name,
       filters,
       start: await start,

@@ -14,7 +14,6 @@ import {
   type PullStatus,
   type ReceiveReply,
   SETTLE,
-  SETTLE_DEFERRING,
   type SettlementEntry,
   type SettleReply,
   type SettleRequest,
@@ -46,12 +45,11 @@ export async function settleAfterWrites(
   settle: SettleRequest,
 ): Promise<SettleReply> {
   const { queue, order, writer } = context
-  const has = (wanted: SettlementEntry['action']): boolean =>
-    settle.entries.some(({ action }) => action === wanted)
-  const steps = has('done') && stepsStarted(context)
+  const hasDone = settle.entries.some(({ action }) => action === 'done')
+  const steps = hasDone && stepsStarted(context)
   if (steps) await steps
-  if (has('done')) await Promise.all([queue.settledBefore(queue.sequence), order.settled()])
-  return writer.call(has('defer') ? SETTLE_DEFERRING : SETTLE, settle)
+  if (hasDone) await Promise.all([queue.settledBefore(queue.sequence), order.settled()])
+  return writer.call(SETTLE, settle)
 }
 
 /** Renews new leases until `work` has settled, so that they do not expire before their events reach the receiver. */

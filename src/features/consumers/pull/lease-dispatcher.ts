@@ -122,7 +122,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
       const receiver: Receiver = {
         limit,
         worker,
-        reportsStart: identity?.reportsStart === true,
+        reportsStart: identity !== undefined,
         isDue: waitMs === 0,
         answer: (grants) => {
           if (!this.#receivers.delete(receiver)) return

@@ -215,6 +215,7 @@ export class EventLeases {
         message,
         summary: entry.errorSummary,
         error: message,
+        isOwnMessage: entry.error === undefined || undefined,
       })
       // The server's own consumers, such as KurrentDB's groups, have no such option.
       const lacksDelay = !state.record.pull?.retryDelayMs && !state.name.startsWith('$')

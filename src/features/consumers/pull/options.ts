@@ -119,13 +119,12 @@ export const selectionOf = ({ filters, order, due }: EventSelection): string =>
 
 function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undefined {
   if (worker === undefined) return undefined
-  const { id, selection, host = '', pid, reportsStart } = worker
+  const { id, selection, host, pid } = worker
   return {
     id: String(id).slice(0, 36),
     selection,
     host: String(host).slice(0, 255),
     pid: Number(pid) || 0,
-    reportsStart,
   }
 }
 

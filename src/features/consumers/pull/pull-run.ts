@@ -28,10 +28,7 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<
-    ReceiveReply,
-    'leaseMs' | 'generation' | 'canDefer' | 'durability' | 'nodeLease'
-  >
+  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'durability' | 'nodeLease'>
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
@@ -43,18 +40,18 @@ export class PullRun {
     define: () => Promise<PullDefinition>,
     leaseOf: () => Promise<string | undefined> | undefined,
   ): Promise<PullRun | undefined> {
-    const holder = newOwner()
+    const owner = newOwner()
     let started: Promise<PullRun> | undefined
     const ownership = new Ownership<LogConsumer>({
-      ...{ context, name, holder, runsOnce: true },
-      hold: (call) => context.owners.hold(name, holder, call),
+      ...{ context, name, owner, runsOnce: true },
+      hold: (call) => context.owners.hold(name, owner, call),
       async prepare() {
         const definition = await define()
         const { order, due, pull } = definition
         const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
         // `prepare()` saves under this lease, so it fails if another node has taken over.
         const nodeLease = await leaseOf()
-        const job = { ...definition, context, holder, options }
+        const job = { ...definition, context, owner, options }
         const { state, origin, earlier } = await prepare(job, definition.worker !== 'standby')
         const terms = { generation: origin.generation, nodeLease }
         return () => {
@@ -87,7 +84,7 @@ export class PullRun {
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
     const { leaseMs, durability } = definition.pull
-    this.#terms = { ...run, leaseMs, durability, canDefer: true }
+    this.#terms = { ...run, leaseMs, durability }
     consumer.keepAlive(false)
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()

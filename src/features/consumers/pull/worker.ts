@@ -31,7 +31,6 @@ import { beginStandby } from '../ownership/backfill.js'
 import { readRecord } from '../state/records.js'
 import {
   CREATE_CONSUMER,
-  CREATE_TIMED,
   type Grant,
   type PullStatus,
   RECEIVE,
@@ -93,16 +92,15 @@ export class Worker implements Consumer {
   }
 
   private constructor(job: HandlerJob) {
-    const { context, name, filters, options, holder } = job
+    const { context, name, filters, options, owner } = job
     this.#job = job
     this.#refuseOtherLog = context.session.pinLog()
-    const { holding: id, host, pid } = holder
+    const { holding: id, host, pid } = owner
     this.#identity = {
       id,
       selection: selectionOf({ filters, ...options }),
       host,
       pid,
-      reportsStart: true,
     }
     const warning = longWait(`A worker of the consumer '${name}' gets no events, and keeps trying.`)
     this.#task = new Task({
@@ -144,14 +142,13 @@ export class Worker implements Consumer {
   async #join(): Promise<void> {
     const { context, name, filters, options, start } = this.#job
     const { order, due, attempts, leaseMs, retryDelayMs, durability } = options
-    // An earlier release refuses `durability` even if it is undefined.
-    const pull = { attempts, leaseMs, retryDelayMs, ...(durability && { durability }) }
+    const pull = { attempts, leaseMs, retryDelayMs, durability }
     // A restored server may have no record of the consumer. Otherwise a missing record means that it was deleted.
     const isNew =
       this.#state === 'new' ||
       (this.#state === 'restored' && (await readRecord(context.state, name)) === undefined)
     try {
-      await context.writer.call(due ? CREATE_TIMED : CREATE_CONSUMER, {
+      await context.writer.call(CREATE_CONSUMER, {
         name,
         filters,
         order,
@@ -276,9 +273,7 @@ export class Worker implements Consumer {
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       tracked?.end()
-      const deferral = received.canDefer
-        ? deferralOf(error, event, this.#job.context.session)
-        : undefined
+      const deferral = deferralOf(error, event, this.#job.context.session)
       const text = textOf(error)
       const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
       if (!this.#handlers.end(delivery)) return

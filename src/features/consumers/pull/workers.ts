@@ -5,6 +5,7 @@
 // it gets only one event at a time, at growing intervals.
 import type { WorkerInfo } from '../../../types/index.js'
 import type { LeasingRecord } from '../state/records.js'
+import type { WorkerIdentity } from './calls.js'
 
 /** A worker with no lease and no open request stays attached for this long, because it may be between two requests. */
 const GAP_MS = 2000
@@ -49,16 +50,12 @@ export class Workers {
     for (const [id, info] of earlier?.workers ?? []) this.see({ ...info, id })
   }
 
-  /** Records that a worker is alive, and attaches it if it is new. Workers of earlier releases send no host or pid. */
+  /** Records that a worker is alive, and attaches it if it is new. */
   see({
     id,
     host,
     pid,
-  }: {
-    id: string
-    host?: string | undefined
-    pid?: number | undefined
-  }): AttachedWorker {
+  }: { id: string } & Partial<Pick<WorkerIdentity, 'host' | 'pid'>>): AttachedWorker {
     const worker = this.#byId.get(id) ?? new AttachedWorker(id)
     this.#byId.set(id, worker)
     worker.host = host ?? worker.host

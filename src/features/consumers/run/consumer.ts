@@ -211,12 +211,9 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     return passDeleted(this.state, key).finally(this.onChange)
   }
 
-  /** Saves all changes so far, and returns the time at which it was called. */
-  async saved(): Promise<number> {
-    const time = this.alarms.now()
+  async saved(): Promise<void> {
     await this.state.save()
     this.#wake()
-    return time
   }
 
   /** Sets whether an idle consumer keeps the process alive. */
@@ -297,7 +294,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.#stopStepping?.()
     await this.delivery.stop(limitMs, consumerClosed(name))
     // Clear the owner, so that the next one need not wait for this one to reconnect.
-    state.record = { ...state.record, holder: undefined }
+    state.record = { ...state.record, owner: undefined }
     // After a failed assertion, the state in memory cannot be trusted.
     const saving = hasCode(failure?.error, 'ERR_INTERNAL')
       ? Promise.resolve()

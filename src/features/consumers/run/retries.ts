@@ -51,11 +51,13 @@ export interface FailedAttempt {
   readonly error: unknown
   /** Set if the failure is the expiry of a lease. */
   readonly isExpiry?: true
+  /** Set if `message` is the store's own, and so quotes no data. */
+  readonly isOwnMessage?: true | undefined
   /** How many attempts this failure represents, which can be several after crashes. Default: 1. */
   readonly attempts?: number
 }
 
-/** When a postponed event is due: at a certain time, or after a delay. Writers of 0.3.0 ignore the other members. */
+/** When a postponed event is due: at a certain time, or after a delay. */
 export interface Deferral {
   readonly retryAt?: number
   readonly retryAfterMs?: number
@@ -194,7 +196,7 @@ export class Retries {
    * outcome is `stop`, in which case the caller must stop the consumer.
    */
   failed(key: Key, failure: FailedAttempt): FailureAction {
-    const { cause, message, summary, error, isExpiry, attempts = 1 } = failure
+    const { cause, message, summary, error, isExpiry, isOwnMessage, attempts = 1 } = failure
     const { schedule, waiting } = this.#state
     const { retryDelayMs, onExhausted } = this.#options
     const { outage } = this
@@ -220,6 +222,7 @@ export class Retries {
       error: message,
       errorSummary: summary,
       isExpiry,
+      isOwnMessage,
       errorEpoch: key.readEpoch ?? 0,
       successes,
       firstSuccesses,

@@ -1,7 +1,6 @@
 // Prepares a run, once this process owns the consumer's name: loads the saved state, adapts it to the
 // options, and saves the record with which the run starts.
 
-import { isUnknownCall } from '../../../base/error-data.js'
 import { isBucketUnavailable } from '../../../base/errors.js'
 import { hostname, pid, randomUUID, timeOrigin } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
@@ -9,10 +8,10 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import { checkpointAt } from '../../../log/read/by-position.js'
 import type { Session } from '../../../log/read/session.js'
-import { readHead, readVersion, readVersionWith } from '../../../log/read/single-events.js'
+import { readHead, readVersionWith } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
-import { COMMIT_CONSUMER, SAVE_CONSUMER } from '../calls.js'
+import { SAVE_CONSUMER } from '../calls.js'
 import { CrashDetector } from '../handler/crashes.js'
 import type { DeliveryOwner } from '../handler/delivery.js'
 import type { Job } from '../job.js'
@@ -20,11 +19,8 @@ import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
 import {
   type ConsumerRecord,
-  encodeKey,
   type LeasingRecord,
   type Owner,
-  PLACEHOLDER,
-  PLACEHOLDER_KEY,
   pageName,
   readRecord,
 } from '../state/records.js'
@@ -56,14 +52,7 @@ export function resetsOf(consumer: string): string {
 
 /** Counts a consumer's resets with `again`, including those whose events have expired or were deleted. */
 export async function generationOf(session: Session, consumer: string): Promise<number> {
-  const entity = resetsOf(consumer)
-  try {
-    return (await readVersionWith(session, entity, { hidden: true })) + 1
-  } catch (error) {
-    // An early server of 0.1.0 counts only visible events.
-    if (!isUnknownCall(error)) throw error
-    return (await readVersion(session, entity)) + 1
-  }
+  return (await readVersionWith(session, resetsOf(consumer), { hidden: true })) + 1
 }
 
 /**
@@ -76,7 +65,7 @@ export async function prepare(
   standby?: Standby,
   lost?: AbortSignal,
 ): Promise<PreparedRun> {
-  const { context, name, filters, pull, options, start, holder } = job
+  const { context, name, filters, pull, options, start, owner } = job
   const { session, writer, time } = context
   const { order, due, concurrency } = options
   const stored = await readRecord(context.state, name)
@@ -89,26 +78,23 @@ export async function prepare(
   const record: ConsumerRecord = {
     ...stored,
     ...{ after, since, order, filters, due, pull, waiting: kept?.waiting, timers: kept?.timers },
-    // Earlier releases did not store this field, so a record without it counts as caught up.
+    // Version 0.1.0 did not store this field, so a record without it counts as caught up.
     hasCaughtUp: stored
       ? stored.hasCaughtUp !== false
       : positionOf(after) >= session.native.newest(),
     outage: stored?.outage ?? { isOn: false, firstSuccesses: 0 },
-    holder: writer.isOverRpc ? holder : undefined,
+    owner: writer.isOverRpc ? owner : undefined,
     leasing: pull && { ...stored?.leasing, leases: kept?.leasing?.leases ?? [], upTo: undefined },
   }
-  const write: SaveCall = async (saved, needsCurrentWriter) => {
+  const write: SaveCall = async (saved) => {
     lost?.throwIfAborted()
-    const call = needsCurrentWriter ? COMMIT_CONSUMER : SAVE_CONSUMER
-    await writer.call(call, { ...saved, name, holding: holder.holding })
+    await writer.call(SAVE_CONSUMER, { ...saved, name, holding: owner.holding })
   }
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
   const state = new ConsumerState({ context, name, stored, record, limits, write })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined && record.waiting === undefined) await removeUnusedPages(state)
   const oldKeys = regroups ? await regroup(state, stored) : []
-  if (due || stored?.due)
-    state.pendingWrites.keys.set(PLACEHOLDER_KEY, due && encodeKey(PLACEHOLDER, since))
 
   const generation = await generationOf(session, name)
   const handover = await readHandover(context.state, name, stored?.since ?? since)
@@ -121,7 +107,7 @@ export async function prepare(
 
   const head = await readHead(session)
   const isQuiet = (): boolean => state.isQuiet(head, time.now())
-  const crashes = new CrashDetector(stored?.run, holder.holding, concurrency, isQuiet)
+  const crashes = new CrashDetector(stored?.run, owner.holding, concurrency, isQuiet)
   state.record = { ...record, run: pull ? undefined : crashes.marker }
   await state.save('always')
   if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
@@ -144,7 +130,7 @@ export async function prepare(
   }
 }
 
-/** Marks for removal the queue pages that an interrupted save, an earlier release or other options have left unused. */
+/** Marks for removal the queue pages that an interrupted save or other options have left unused. */
 async function removeUnusedPages({
   context,
   name,

@@ -100,7 +100,7 @@ export class Timers {
     const events = await this.#read(positions)
     const hidden = positions.filter((_, index) => events[index] === undefined)
     await Promise.all(hidden.map((position) => state.countIfExpired(position)))
-    // An earlier release may have saved a timer both in the queue and as a waiting key. It must not be added twice.
+    // Version 0.2.0 may have saved a timer both in the queue and as a waiting key. It must not be added twice.
     await waiting.withEvicted(positions.map(String), (evicted) => {
       for (const [index, [dueAt, position]] of entries.entries()) {
         const event = events[index]

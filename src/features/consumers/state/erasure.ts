@@ -34,6 +34,6 @@ export async function withoutDeleted(
   if (next === undefined) return undefined
   if (next.position !== position) return pendingAt(next.position, record)
   if (record.error === '' || record.error === ERASED) return record
-  const read = { forgettings: record.errorEpoch ?? 0, version: next.version }
+  const read = { deletionEpoch: record.errorEpoch ?? 0, version: next.version }
   return (await isOutdated(session, read, next.entity)) ? { ...record, error: ERASED } : record
 }

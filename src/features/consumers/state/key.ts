@@ -42,7 +42,7 @@ export interface StoreWait {
   readonly since: number
 }
 
-/** What the state log holds for a waiting key. Earlier releases read the same JSON, so these names must not change. */
+/** What the state log holds for a waiting key. It is stored as JSON, so a change needs a step in `upgrades.ts`. */
 export interface KeyRecord {
   /** The position of the key's first unfinished event, or a lower bound for it. */
   readonly position: number
@@ -65,6 +65,8 @@ export interface KeyRecord {
   readonly errorSummary?: string | undefined
   /** Set if the last failure was the expiry of a lease, so the event may have crashed its worker. */
   readonly isExpiry?: true | undefined
+  /** Set if `error` is the store's own message, and so quotes no data. */
+  readonly isOwnMessage?: true | undefined
   /** The deletion epoch at which the failed event was read. If its entity has changed since, `error` is erased. */
   readonly errorEpoch?: number | undefined
   /** How many events the consumer had handled successfully when this one first failed. */

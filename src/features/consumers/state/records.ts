@@ -1,6 +1,6 @@
 // The values that the state log holds for a consumer: its own record, one record for each waiting key, and the pages of
-// its queues. The records are JSON that other releases read too, so their field names must not change. docs/format.md
-// has the layout.
+// its queues. The records are stored as JSON, so a changed field needs a step in `upgrades.ts`. docs/format.md has the
+// layout.
 
 import { describe } from '../../../base/describe.js'
 import { invalidArgument, isStateLost, stateLost } from '../../../base/errors.js'
@@ -13,7 +13,8 @@ import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../../types/
 import type { RunMarker } from '../handler/crashes.js'
 import type { EventSelection } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
-import { type KeyRecord, pendingAt, type StoreWait } from './key.js'
+import type { KeyRecord, StoreWait } from './key.js'
+import { isPlaceholderKey, upgradedConsumer, upgradedKey } from './upgrades.js'
 
 export interface ConsumerRecord extends EventSelection, RunState {
   /** The checkpoint. Every event up to here is done, belongs to a waiting key, or is scheduled as a timer. */
@@ -30,14 +31,14 @@ export interface ConsumerRecord extends EventSelection, RunState {
    * The owner, while it runs the consumer from another process than the writer's. After a lost connection or a restart,
    * the writer reserves the name for this owner for a few seconds.
    */
-  readonly holder?: Owner | undefined
+  readonly owner?: Owner | undefined
   /** Set for a projection whose checkpoint is in another database. The record then only reports its status. */
   readonly isExternal?: true | undefined
   /** The revision and checkpoint at which such a projection is known to have used no personal data. */
   readonly plainAt?: string | undefined
   /** Present for a pull consumer. */
   readonly pull?: PullRecord | undefined
-  /** Missing if an earlier release wrote the record, or if a save was interrupted. A run then reads all keys. */
+  /** Missing if a save was interrupted, or if version 0.1.0 wrote the record. A run then reads all keys. */
   readonly waiting?: WaitingSummary | undefined
   readonly timers?: SavedQueue | undefined
   readonly outage?: OutageRecord | undefined
@@ -116,25 +117,10 @@ export interface Owner {
   readonly startedAt?: number | undefined
 }
 
-// A release without timers must not run a consumer that has them, because it would deliver their events at once and
-// drop the queue. Such a release does refuse a consumer that has a waiting key and a different order, and quotes that
-// order in its error. So a consumer with timers is stored with this text as its order and with one placeholder key. Its
-// pull options are stored under a name that such a release ignores.
-const TIMED_ORDER = 'of timers, which need a newer release of Tetralog'
-export const PLACEHOLDER_KEY = '\0'
-export const PLACEHOLDER: KeyRecord = pendingAt(0)
+export const encodeConsumer = (record: ConsumerRecord): Uint8Array => encodeRecord(record)
 
-export function encodeConsumer(record: ConsumerRecord): Uint8Array {
-  if (record.due === undefined) return encodeRecord(record)
-  return encodeRecord({ ...record, order: TIMED_ORDER, pull: undefined, timedPull: record.pull })
-}
-
-export function decodeConsumer(bytes: Uint8Array): ConsumerRecord {
-  const stored = decodeRecord(bytes) as ConsumerRecord & { readonly timedPull?: PullRecord }
-  if ((stored.order as string) !== TIMED_ORDER) return stored
-  const { timedPull, ...rest } = stored
-  return { ...rest, order: 'none', pull: timedPull }
-}
+export const decodeConsumer = (bytes: Uint8Array): ConsumerRecord =>
+  upgradedConsumer(decodeRecord(bytes) as object) as ConsumerRecord
 
 export async function readRecord(
   state: StateLog,
@@ -176,7 +162,7 @@ export const encodeKey = (record: KeyRecord, since: string): Uint8Array =>
 /** Returns undefined if the record is from before a reset. `current` is the consumer's `since`. */
 export function decodeKey(bytes: Uint8Array, current: string): KeyRecord | undefined {
   const { since, ...record } = decodeRecord(bytes) as KeyRecord & { readonly since: string }
-  return since === current ? record : undefined
+  return since === current ? upgradedKey(record) : undefined
 }
 
 export type KeyPage = readonly (readonly [key: string, record: KeyRecord])[]
@@ -200,7 +186,7 @@ export async function readKeys(
 
 /**
  * Reads the records of the cached keys that a consumer's summary names. Returns undefined if they do not match the
- * summary. That happens after an earlier release has retried or compacted, because it changes keys but not the summary.
+ * summary. That happens if version 0.1.0 has retried or compacted, because it changed keys but not the summary.
  */
 export async function readSummarizedKeys(
   state: StateLog,
@@ -231,7 +217,7 @@ export async function* listKeys(
     yield page.flatMap(({ name, value }) => {
       if (value === undefined) throw stateLost(consumer)
       const [key, record] = [name.slice(prefix.length), decodeKey(value, since)]
-      return record === undefined || key === PLACEHOLDER_KEY ? [] : [[key, record] as const]
+      return record === undefined || isPlaceholderKey(key) ? [] : [[key, record] as const]
     })
   }
 }

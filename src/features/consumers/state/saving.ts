@@ -15,14 +15,11 @@ export interface ConsumerCommit {
   readonly pages?: readonly Change[]
   readonly record?: Uint8Array
   /** The position in the log that the values depend on. */
-  readonly restsOn: number
+  readonly dependsOn: number
 }
 
-/**
- * Sends one commit to the writer. `needsCurrentWriter` is set if an older writer would drop part of it, or would not
- * write it atomically.
- */
-export type SaveCall = (saved: ConsumerCommit, needsCurrentWriter?: boolean) => Promise<void>
+/** Sends one commit to the writer. */
+export type SaveCall = (saved: ConsumerCommit) => Promise<void>
 
 /** This is well below the size limits of a journal entry and an RPC message. */
 const MAX_COMMIT_BYTES = 6 << 20
@@ -30,31 +27,27 @@ const MAX_COMMIT_BYTES = 6 << 20
 export async function writeChanges(
   write: SaveCall,
   readStored: () => Promise<ConsumerRecord | undefined>,
-  changes: { record: ConsumerRecord; keys: Changes; pages: Changes; restsOn: number },
+  changes: { record: ConsumerRecord; keys: Changes; pages: Changes; dependsOn: number },
 ): Promise<void> {
-  const { restsOn } = changes
+  const { dependsOn } = changes
   const keys = [...changes.keys]
   const pages = [...changes.pages]
   const record = encodeConsumer(changes.record)
-  const { timers, waiting } = changes.record
-  const needsCurrentWriter =
-    timers !== undefined || waiting?.index !== undefined || pages.length > 0
-  if (chunksOf([...keys, ...pages]).length <= 1)
-    return write({ keys, pages, record, restsOn }, needsCurrentWriter)
+  if (chunksOf([...keys, ...pages]).length <= 1) return write({ keys, pages, record, dependsOn })
 
   // The changes need several commits, and between them the stored summary would not match the keys. So remove the
   // summary first, which makes a run after a crash read all keys. The new record goes after everything that it refers
   // to.
   const stored = await readStored()
   if (stored?.waiting !== undefined)
-    await write({ record: encodeConsumer({ ...stored, waiting: undefined }), restsOn })
+    await write({ record: encodeConsumer({ ...stored, waiting: undefined }), dependsOn })
   const [added, removed] = [pages.filter(([, page]) => page), pages.filter(([, page]) => !page)]
-  for (const chunk of chunksOf(added)) await write({ pages: chunk, restsOn }, true)
+  for (const chunk of chunksOf(added)) await write({ pages: chunk, dependsOn })
   // The last keys share the record's commit, which `regroup()` relies on.
   const [last = [], ...others] = chunksOf(keys.toReversed())
-  for (const chunk of others.reverse()) await write({ keys: chunk, restsOn })
-  await write({ keys: last, record, restsOn }, needsCurrentWriter)
-  for (const chunk of chunksOf(removed)) await write({ pages: chunk, restsOn }, true)
+  for (const chunk of others.reverse()) await write({ keys: chunk, dependsOn })
+  await write({ keys: last, record, dependsOn })
+  for (const chunk of chunksOf(removed)) await write({ pages: chunk, dependsOn })
 }
 
 function chunksOf(changes: readonly Change[]): Change[][] {
@@ -76,17 +69,17 @@ function chunksOf(changes: readonly Change[]): Change[][] {
 /** Converts a commit to the values that the writer sets in the state log. */
 export function valuesOf(
   consumer: string,
-  { keys = [], pages = [], record, restsOn }: ConsumerCommit,
+  { keys = [], pages = [], record, dependsOn }: ConsumerCommit,
 ): NewValue[] {
   const waiting = (name: string, value: Change[1]): NewValue => ({
     kind: 'waiting',
     name,
     value,
-    restsOn,
+    dependsOn,
   })
   return [
     ...keys.map(([key, value]) => waiting(keyRecordName(consumer, key), value)),
     ...pages.map(([page, value]) => waiting(pageName(consumer, page), value)),
-    ...(record ? [{ kind: 'consumer', name: consumer, value: record, restsOn } as const] : []),
+    ...(record ? [{ kind: 'consumer', name: consumer, value: record, dependsOn } as const] : []),
   ]
 }

@@ -3,7 +3,6 @@
 //
 // A running consumer has one instance. The writer creates a temporary one to inspect or change a stopped consumer.
 
-import { isUnknownCall } from '../../../base/error-data.js'
 import { consumerRunning, stateLost } from '../../../base/errors.js'
 import { invariant } from '../../../base/invariant.js'
 import { Mutex } from '../../../base/loop/mutex.js'
@@ -69,11 +68,6 @@ export class ConsumerState {
   readonly #missedIfStopped = new Map<string, number>()
   readonly #write: SaveCall
   readonly #saving = new Mutex()
-  /**
-   * False if the writer is too old to store queue pages. The queue of retries then stays in memory, and the next run
-   * reads all keys.
-   */
-  #savesIndex = true
   /** A save that is waiting for the previous one to end. */
   #queued: Promise<void> | undefined
   #stored: ConsumerRecord | undefined
@@ -118,7 +112,7 @@ export class ConsumerState {
     const bytes = await this.context.state.get('waiting', pageName(this.name, page))
     if (bytes !== undefined) return bytes
     // A new owner may have removed the page. In that case this empty commit rejects with ERR_CONSUMER_RUNNING.
-    await this.#write({ restsOn: -1 })
+    await this.#write({ dependsOn: -1 })
     throw stateLost(this.name)
   }
 
@@ -192,24 +186,7 @@ export class ConsumerState {
    * Saves all changes so far. If only the checkpoint has changed, it is written once it has moved by
    * `SIZES.unsavedPositions`, or by any amount with 'ifMoved'. With 'always', the record is written in any case.
    */
-  async save(when?: 'always' | 'ifMoved'): Promise<void> {
-    const savedIndex = this.#savesIndex
-    try {
-      await this.#save(when)
-    } catch (error) {
-      if (!isUnknownCall(error) || this.record.due !== undefined || !savedIndex) throw error
-      this.#savesIndex = false
-      await this.#save(when)
-    }
-  }
-
-  /** Refuses all later saves, which could overwrite those of the next run. Resolves when none is under way. */
-  close(): Promise<void> {
-    this.#isClosed = true
-    return this.#saving.run(() => {})
-  }
-
-  #save(when: 'always' | 'ifMoved' | undefined): Promise<void> {
+  save(when?: 'always' | 'ifMoved'): Promise<void> {
     // A queued save has not started yet, so it will include this caller's changes.
     if (when === undefined && this.#queued !== undefined) return this.#queued
     this.#queued = this.#saving.run(async () => {
@@ -240,6 +217,12 @@ export class ConsumerState {
       })
     })
     return this.#queued
+  }
+
+  /** Refuses all later saves, which could overwrite those of the next run. Resolves when none is under way. */
+  close(): Promise<void> {
+    this.#isClosed = true
+    return this.#saving.run(() => {})
   }
 
   /** Computes the values to write. `names` are the waiting keys that have changed. */
@@ -277,16 +260,7 @@ export class ConsumerState {
     for (const [name, page] of this.#retries.unsavedPages) pages.set(name, page)
     let missed = this.missed + (fields?.missed ?? 0)
     for (const count of this.#missedIfStopped.values()) missed += count
-    const summary = waiting.summary('stored')
-    if (!this.#savesIndex) pages.clear()
-    const next = {
-      ...record,
-      ...fields,
-      ahead,
-      missed,
-      timers,
-      waiting: this.#savesIndex ? summary : undefined,
-    }
+    const next = { ...record, ...fields, ahead, missed, timers, waiting: waiting.summary('stored') }
     return { checkpoint, record: next, keys, pages }
   }
 
@@ -326,7 +300,7 @@ export class ConsumerState {
     const { session } = this.context
     if (this.#isClosed) throw consumerRunning(this.name, undefined, 'elsewhere')
     await this.hooks?.sync()
-    const restsOn = await readHead(session)
+    const dependsOn = await readHead(session)
     const hasMoved = checkpoint > positionOf(planned.record.after)
     const after = hasMoved ? await checkpointAt(session, checkpoint) : planned.record.after
     const record = { ...planned.record, after }
@@ -334,10 +308,10 @@ export class ConsumerState {
       record,
       keys,
       pages,
-      restsOn,
+      dependsOn,
     })
     this.#stored = record
-    this.record = { ...record, holder: this.record.holder }
+    this.record = { ...record, owner: this.record.owner }
     this.timers.saved(pages)
     this.#retries.saved(pages)
     this.pendingWrites.keys.clear()

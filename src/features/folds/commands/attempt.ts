@@ -91,13 +91,7 @@ export class CommandAttempt<S> {
     signal?.throwIfAborted()
     if (events.length === 0) return
     // The next follower's append names this token, and so fails unless this append succeeds.
-    const needsGuardToken = mayBeFollowed && this.basis.own && command.context.takesGuards()
-    this.append = new DecisionAppend(
-      command,
-      this.basis,
-      events,
-      this.previous,
-      needsGuardToken === true,
-    )
+    const needsGuardToken = mayBeFollowed && this.basis.own !== undefined
+    this.append = new DecisionAppend(command, this.basis, events, this.previous, needsGuardToken)
   }
 }

@@ -8,7 +8,7 @@ import { packedFilters } from '../../../log/read/spec.js'
 import type { Receipt, RecordedEvent } from '../../../types/index.js'
 import { type Advance, advance, isStoredAsApplied } from './advance.js'
 import type { Basis } from './basis.js'
-import { type CommandRequest, guardsDeletions } from './request.js'
+import type { CommandRequest } from './request.js'
 
 const tokens = perProcess((): { last?: number } => ({}))
 
@@ -112,9 +112,7 @@ function guardOf<S>(
   token: number,
   follows: number,
 ): Guard | undefined {
-  // A speculative append always has a guard, so that a writer of an earlier release refuses it.
-  if (!guardsDeletions(context) && !isGuess && token === UNSET && follows === UNSET)
-    return undefined
+  if (context.isLimited && !isGuess && token === UNSET && follows === UNSET) return undefined
   // Only expiries from before the call matter. A state that was read from an up-to-date store already reflects those.
   const mayBeStale = isGuess || !hasCaughtUp
   return {

@@ -9,7 +9,7 @@ import { isUndisturbed } from '../../snapshots/stamps.js'
 import { type Clone, cloneState, cloneToFold, cloneTree } from '../cloning.js'
 import { isDue, saveIfDue } from '../keeping.js'
 import { retainedBy } from '../retained.js'
-import { type CommandRequest, guardsDeletions } from './request.js'
+import type { CommandRequest } from './request.js'
 
 /**
  * Returns the first copy of a state, or undefined if the program gets the state itself. That is the case for queries,
@@ -116,7 +116,7 @@ export class OwnState<S> {
     const { context } = this.#request
     const { entry } = this
     if (!this.#isAdmitted) return
-    if (!this.isUncacheable && guardsDeletions(context))
+    if (!this.isUncacheable && !context.isLimited)
       context.recentStates.set(entry, retainedBy(entry.state, clone, entry.sizes))
     else context.recentStates.delete(entry.key)
   }

@@ -1,12 +1,11 @@
 // The writer's check for plaintext in facts that the store has declared as personal. Each process checks its own events
 // while it packs them, and marks the append with the revision code of the declaration history that it used. So only
-// appends with another code are unpacked here. They come from an earlier release, or were packed before the process
-// learnt of the latest declaration.
+// appends with another code are unpacked here. They were packed before the process learnt of the latest declaration.
 
 import { type ErrorData, fromData, toData } from '../../../base/error-data.js'
 import { eventBounds, type NativeStore } from '../../../native/binding.js'
 import { APPEND } from '../../../native/layouts.js'
-import { endsOf, makeUnsatisfiable } from '../../append/packed.js'
+import { endsOf, refuseAppend } from '../../append/packed.js'
 import { eventsOf, tagsOf, unpack } from '../../append/packed-events.js'
 import type { DeclarationHistory } from '../read/declaration-history.js'
 import { checkPersonal } from './raw-envelopes.js'
@@ -15,10 +14,7 @@ import { checkPersonal } from './raw-envelopes.js'
 const HAS_COPIES = 0x80
 
 export interface Refusals {
-  /**
-   * A copy of the submission in which the refused appends are made to fail. The engine still has to see them, because a
-   * refused append may be the retry of an append that is already stored.
-   */
+  /** A copy of the submission in which the refused appends are flagged. */
   readonly submission: Uint8Array
   /** The error of each refused append, by its index in the submission. */
   readonly errors: Map<number, ErrorData>
@@ -61,7 +57,7 @@ export function refusalsIn(
     } catch (error) {
       refusals ??= { submission: new Uint8Array(given), errors: new Map() }
       refusals.errors.set(index, { ...toData(error), written: false })
-      makeUnsatisfiable(refusals.submission, start, start + (bounds[0] as number))
+      refuseAppend(refusals.submission, start)
     }
   }
   return refusals

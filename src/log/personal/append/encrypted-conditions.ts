@@ -5,6 +5,7 @@
 import { isRecord } from '../../../base/describe.js'
 import { invalidArgument } from '../../../base/errors.js'
 import { isFirstWarning, warn } from '../../../base/warnings.js'
+import { refuseAppend } from '../../append/packed.js'
 import { type PayloadField, parsedValue } from '../../append/payload-fields.js'
 import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
@@ -26,6 +27,8 @@ interface Search {
   readonly filters: readonly CheckedFilter[]
   /** The offset of the condition's `after`. */
   readonly afterAt: number
+  /** The offset of its append. */
+  readonly appendAt: number
   readonly owner: OwningAppend
 }
 
@@ -35,6 +38,7 @@ export class EncryptedConditions {
   #searches: Search[] = []
   #unchecked: (Search & { readonly argument: string })[] = []
   #owner: OwningAppend = {}
+  #appendAt = 0
   /** The filters in the conditions of the append that is being packed. */
   #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
   #asksForFields = false
@@ -62,7 +66,8 @@ export class EncryptedConditions {
     return this.#asksForFields
   }
 
-  beginAppend(owner: OwningAppend): void {
+  beginAppend(owner: OwningAppend, at: number): void {
+    this.#appendAt = at
     if (owner === this.#owner) return
     this.#owner = owner
     this.#asksForFields = false
@@ -77,7 +82,7 @@ export class EncryptedConditions {
   /** Registers the filters of a condition, in the form in which they are packed. */
   add(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
     if (this.#declarations.personal?.hasSearch(filters))
-      this.#searches.push({ filters, afterAt, owner: this.#owner })
+      this.#searches.push({ filters, afterAt, appendAt: this.#appendAt, owner: this.#owner })
     for (const filter of filters) {
       this.#filters.push({ filter, argument })
       this.#asksForFields ||= filter.payload !== undefined
@@ -86,20 +91,26 @@ export class EncryptedConditions {
 
   addIfUnchecked(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
     if (this.#declarations.personal?.hasUnchecked(filters))
-      this.#unchecked.push({ filters, afterAt, argument, owner: this.#owner })
+      this.#unchecked.push({
+        filters,
+        afterAt,
+        appendAt: this.#appendAt,
+        argument,
+        owner: this.#owner,
+      })
   }
 
   /**
    * Waits until the stored events have been checked for the unchecked fields in conditions. An append whose condition
-   * would miss events is made to fail.
+   * would miss events is refused.
    */
   async awaitChecks(): Promise<void> {
-    for (const { filters, afterAt, argument, owner } of this.#unchecked) {
+    for (const { filters, afterAt, appendAt, argument, owner } of this.#unchecked) {
       await this.#declarations
         .whenChecked(filters, argument, owner.signal)
         .catch((error: unknown) => {
           owner.refusal ??= error
-          this.#packer.view.setFloat64(afterAt, Number.MAX_SAFE_INTEGER, true)
+          refuseAppend(this.#packer.bytes, appendAt)
           this.#searches = this.#searches.filter((search) => search.afterAt !== afterAt)
         })
     }
@@ -130,18 +141,16 @@ export class EncryptedConditions {
 
   /** Moves the `after` of each search past the matches of erased subjects, which the engine cannot tell from others. */
   async skipErased(): Promise<void> {
-    const skip = async ({ filters, afterAt, owner }: Search): Promise<void> => {
-      const { view } = this.#packer
-      // If the search fails, this impossible position makes the engine store nothing, while it still detects a
-      // duplicate by its ids.
-      let after = Number.MAX_SAFE_INTEGER
+    const skip = async ({ filters, afterAt, appendAt, owner }: Search): Promise<void> => {
+      const { view, bytes } = this.#packer
       try {
         const { index } = this.#declarations.personal as PersonalData
-        after = await index.skipErased(filters, view.getFloat64(afterAt, true))
+        const after = await index.skipErased(filters, view.getFloat64(afterAt, true))
+        view.setFloat64(afterAt, after, true)
       } catch (error) {
         owner.refusal ??= error
+        refuseAppend(bytes, appendAt)
       }
-      view.setFloat64(afterAt, after, true)
     }
     const searches = this.#searches.splice(0)
     if (searches.length < 2 || (await this.#mayMatch(searches)))

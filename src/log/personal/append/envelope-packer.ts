@@ -5,8 +5,7 @@
 import { invalidArgument, limitExceeded } from '../../../base/errors.js'
 import { isUint8 } from '../../../base/validate/bytes.js'
 import { wellFormed } from '../../../base/validate/text.js'
-import { PAYLOAD_KIND } from '../../../native/layouts.js'
-import { makeUnsatisfiable } from '../../append/packed.js'
+import { EVENT, EVENT_FLAG, PAYLOAD_KIND } from '../../../native/layouts.js'
 import { fieldsOf, type NamedEvent, type PayloadField } from '../../append/payload-fields.js'
 import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
@@ -75,8 +74,6 @@ interface PendingEnvelope extends EventNames {
   readonly textEnd: number | undefined
   readonly eventAt: number
   readonly owner: OwningAppend
-  /** The offset of its append, or undefined if the append has paused and its header was already handed over. */
-  readonly appendAt: number | undefined
   /** The fields that the envelope encrypts although another version leaves them clear. Undefined if there are none. */
   readonly contested: readonly string[] | undefined
 }
@@ -93,7 +90,6 @@ export class EnvelopePacker {
   readonly #declarations: KnownDeclarations
   #pending: PendingEnvelope[] = []
   #owner: OwningAppend = {}
-  #appendAt: number | undefined
   // The remaining fields describe the event that is being packed.
   #subject = ''
   #key: DataKey | undefined
@@ -140,10 +136,9 @@ export class EnvelopePacker {
   }
 
   /** Begins an append, or continues one that has paused. */
-  beginAppend(owner: OwningAppend, at: number | undefined): void {
+  beginAppend(owner: OwningAppend, at: number): void {
     this.#owner = owner
-    this.#appendAt = at
-    this.conditions.beginAppend(owner)
+    this.conditions.beginAppend(owner, at)
   }
 
   /** Forgets the envelopes at and after an offset, because their bytes are being discarded. */
@@ -280,7 +275,6 @@ export class EnvelopePacker {
     }
     const subject = this.#subject
     const owner = this.#owner
-    const appendAt = this.#appendAt
     const contested = this.#contested
     const envelope = {
       entity,
@@ -291,7 +285,6 @@ export class EnvelopePacker {
       textEnd,
       eventAt,
       owner,
-      appendAt,
       contested,
     }
     if (contested === undefined && this.#key?.isUsable) this.#encrypt(envelope, this.#key)
@@ -325,7 +318,7 @@ export class EnvelopePacker {
 
   /**
    * Fetches the missing keys, encrypts the waiting envelopes, and completes the searches in conditions. If a key is
-   * unusable, the plaintext is wiped and its append is made to fail. Nothing may be packed until this resolves.
+   * unusable, the plaintext is wiped and its append is refused. Nothing may be packed until this resolves.
    */
   async encryptAll(): Promise<void> {
     if (this.conditions.hasUnchecked) await this.conditions.awaitChecks()
@@ -371,14 +364,11 @@ export class EnvelopePacker {
     return errors
   }
 
-  #refuse(
-    { from, to, textEnd = to, eventAt, owner, appendAt }: PendingEnvelope,
-    error: unknown,
-  ): void {
+  #refuse({ from, to, textEnd = to, eventAt, owner }: PendingEnvelope, error: unknown): void {
     const { bytes } = this.#packer
     bytes.fill(0, from, textEnd)
     owner.refusal ??= error
-    makeUnsatisfiable(bytes, appendAt, eventAt)
+    bytes[eventAt + EVENT.flags] = (bytes[eventAt + EVENT.flags] as number) | EVENT_FLAG.refused
   }
 }
 

@@ -45,7 +45,7 @@ export function checkEnvelope(
   declared: readonly DeclaredFact[] | undefined,
   event: string,
 ): string[] {
-  // Programs written for earlier releases may append arbitrary bytes with this type, so that is an error only for
+  // A program may append arbitrary bytes with this type, so that is an error only for
   // declared facts.
   if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return []
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}

@@ -62,10 +62,7 @@ export class DeclarationHistory {
   readonly checkEpoch: number
   readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
-  /**
-   * The tracked fields. Release 0.3.0 encrypts fields without recording that, so any change that it makes must end the
-   * tracking. They are therefore stored outside `facts`, in a member that 0.3.0 drops when it saves the history.
-   */
+  /** See `trackedFieldsOf()`. */
   readonly #tracked: readonly FactField[]
 
   constructor(text = '') {
@@ -189,11 +186,11 @@ export class DeclarationHistory {
   /**
    * Returns the history after a process has declared these facts, or the same object if that changes nothing.
    *
-   * `isChecked` makes two promises. If the process declares a fact again after `stopEncrypting()`, it checks all stored
+   * The process makes two promises. If it declares a fact again after `stopEncrypting()`, it checks all stored
    * events of that fact, so `withFindings()` will receive all their encrypted fields. And before it encrypts a field
    * that another version leaves clear, it records that, so the field can be tracked.
    */
-  declaring(declarations: Declarations, isChecked = false): DeclarationHistory {
+  declaring(declarations: Declarations): DeclarationHistory {
     const dropped = [...declarations].flatMap(([fact, declared]) => {
       const versions = this.#indexOf(fact, declared) < 0 ? this.activeVersionsOf(fact) : []
       return (versions.at(-1)?.except ?? [])
@@ -209,15 +206,13 @@ export class DeclarationHistory {
         const all = [...known.filter((_, nth) => nth !== current), declared]
         const versions = all.slice(-MAX_VERSIONS)
         const next = { versions, current: versions.length - 1 }
-        if (isChecked && known.length > 0 && !this.inForce.has(fact))
+        if (known.length > 0 && !this.inForce.has(fact))
           return [fact, { ...next, retired: next.current, encrypted: [] }]
         const { retired } = this.#facts.get(fact) ?? {}
         const forgotten = all.length - versions.length
         return [fact, { ...next, ...(retired && { retired: retired - forgotten }) }]
       }),
-      isChecked
-        ? [...this.#tracked, ...dropped]
-        : this.#tracked.filter(([fact]) => !declarations.has(fact)),
+      [...this.#tracked, ...dropped],
     )
   }
 
