@@ -80,26 +80,23 @@ export const queueMicrotask: Schedule = (callback) => {
   settled.then(callback)
 }
 
-// Slower than setImmediate, but tests and libraries rarely replace it before the package is loaded.
+// No test runner fakes this, so it works even if fake timers were installed before the package was loaded.
 const yieldTurn = scheduler.yield.bind(scheduler)
-const nextTurn: Schedule = (callback) => {
+
+export const setImmediate: Schedule = (callback) => {
   yieldTurn().then(callback)
 }
 
-export let setImmediate = nextTurn
-export let nextTick = nextTurn
-
-// Switch to the faster native functions once they prove to be real, by calling back within this turn. Fakes do not.
-const globals = { setImmediate: timers.setImmediate, nextTick: process.nextTick }
-let isTurnOver = false
-globals.setImmediate(() => {
-  if (!isTurnOver) setImmediate = globals.setImmediate
+// `node:timers` has nothing that runs before the next turn, and waiting for one would cost a lone append a tenth more
+// processor time. But Jest can fake `process.nextTick` before the package is loaded, so it is used only once it has
+// called back within a turn.
+export let nextTick = setImmediate
+let candidate: Schedule = process.nextTick
+candidate(() => {
+  nextTick = candidate
 })
-globals.nextTick(() => {
-  if (!isTurnOver) nextTick = globals.nextTick
-})
-nextTurn(() => {
-  isTurnOver = true
+setImmediate(() => {
+  candidate = nextTick
 })
 
 /** Whether a process with this id is running on this machine. */
