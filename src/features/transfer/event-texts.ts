@@ -1,5 +1,6 @@
 // Splits the bytes of a file into the texts of its events, which are consecutive JSON objects. An object may take one
 // line, span several or share one, and arrays may enclose them.
+import { findMistake, isOfWord, JsonScanner } from './json-scanner.js'
 import { InputError, offsetOfMember } from './json-text.js'
 import { UnreadableInput } from './text.js'
 
@@ -62,30 +63,28 @@ export class EventText implements ImportOrigin {
 const MAX_BYTES = 384 * 1024 * 1024
 /** The same without white space and with each escape as one byte: room for 48 MiB in base64 with line breaks. */
 const MAX_CONTENT_BYTES = 68 * 1024 * 1024
-/** One level for the event itself, plus the levels that a value may have. */
-const MAX_DEPTH = 1001
+/** How many bytes from an error on are kept, so that its message can quote them. */
+const QUOTED_BYTES = 32
 
 const LINE_FEED = 0x0a
 const RETURN = 0x0d
 const SPACE = 0x20
-const QUOTE = 0x22
 const COMMA = 0x2c
-const COLON = 0x3a
-const BACKSLASH = 0x5c
-const UNICODE_ESCAPE = 0x75
 const OPEN_LIST = 0x5b
 const CLOSE_LIST = 0x5d
 const OPEN_OBJECT = 0x7b
-const CLOSE_OBJECT = 0x7d
 
-/** The first byte of a UTF-8 byte-order mark, which appears in the middle of concatenated files. */
-const MARK = 0xef
+/** U+FEFF, which is a byte-order mark at the start of a file, and appears between the events of concatenated files. */
+const MARK = Buffer.from('\ufeff')
+
+const isContinuation = (byte: number): boolean => (byte & 0xc0) === 0x80
 
 /**
- * Finds where events start and end. It looks only at brackets and quotes, so that an error inside one event does not
- * affect the next. An unterminated event ends at the latest where the next one starts on a new line.
+ * Finds where events start and end. An invalid event ends shortly after its error, and is returned like any other, so
+ * that the caller can describe it. Nothing after it is read.
  */
 class EventSplitter {
+  readonly #scanner = new JsonScanner(Buffer.alloc(0), { onLineBreak: (at) => this.#endLine(at) })
   #chunk: Buffer = Buffer.alloc(0)
   #done: EventText[] = []
   #line = 1
@@ -100,18 +99,11 @@ class EventSplitter {
   /** The current event: its bytes from earlier chunks, its start in this chunk, and its location. */
   readonly #parts: Buffer[] = []
   #length = 0
-  /** How many of its bytes are white space, or only serve to escape others. */
-  #padding = 0
   #start = -1
   #startAt: [line: number, column: number] = [1, 1]
-  /** The current event's open brackets. */
-  readonly #open = new Uint8Array(MAX_DEPTH + 1)
-  #depth = 0
-  #isString = false
-  #isEscaped = false
-  #isLineStart = false
-  /** The current event's last byte that is not white space. */
-  #last = 0
+  /** How many more bytes belong to the current event, once it is known not to be JSON. */
+  #wanted: number | undefined
+  #invalid: EventText | undefined
 
   /** The current line and column. */
   get location(): readonly [line: number, column: number] {
@@ -120,11 +112,15 @@ class EventSplitter {
 
   /** Takes the next chunk of the file, and returns the events that end in it. */
   push(chunk: Buffer): EventText[] {
+    this.#refuseInvalid()
     this.#chunk = chunk
     this.#counted = 0
     if (this.#start >= 0) this.#start = 0
     let at = 0
-    while (at < chunk.length) at = this.#start < 0 ? this.#skip(at) : this.#read(at)
+    while (at < chunk.length && this.#invalid === undefined) {
+      if (this.#start < 0) at = this.#skip(at)
+      else at = this.#wanted === undefined ? this.#read(at) : this.#readInvalid(at, this.#wanted)
+    }
     if (this.#start >= 0) this.#keep(chunk.length)
     this.#count(chunk.length)
     this.#endsWithReturn = chunk.at(-1) === RETURN
@@ -133,6 +129,7 @@ class EventSplitter {
 
   /** Ends the input, and returns the last event if one was still open. */
   end(): EventText[] {
+    this.#refuseInvalid()
     if (this.#start >= 0) {
       this.#start = 0
       this.#finish(0)
@@ -142,6 +139,10 @@ class EventSplitter {
       throw new LocatedInputError(problem, ...this.#listAt)
     }
     return this.#take()
+  }
+
+  #refuseInvalid(): void {
+    if (this.#invalid !== undefined) throw this.#invalid.locate(findMistake(this.#invalid.bytes))
   }
 
   #take(): EventText[] {
@@ -164,6 +165,7 @@ class EventSplitter {
         this.#count(at)
         this.#start = at
         this.#startAt = [this.#line, this.#column]
+        if (byte === MARK[0]) this.#wanted = 1
         return at
       }
     }
@@ -173,53 +175,26 @@ class EventSplitter {
   /** Continues the current event. Returns the offset after it, or the end of the chunk. */
   #read(from: number): number {
     const chunk = this.#chunk
-    const open = this.#open
-    let depth = this.#depth
-    let isString = this.#isString
-    let isEscaped = this.#isEscaped
-    let last = this.#last
+    const stop = this.#scanner.scanChunk(chunk, from)
+    if (stop === 'exhausted') return chunk.length
+    const end = this.#scanner.offset
+    if (stop === 'complete') return this.#finish(end)
+    this.#count(end)
+    // An event that is unterminated ends where the next one starts a line.
+    const isNext = chunk[end] === OPEN_OBJECT && this.#column === 1 && !this.#scanner.isTooDeep
+    this.#wanted = isNext ? 0 : QUOTED_BYTES
+    return end
+  }
+
+  /** Takes the wanted bytes, in whole characters and words, and at most to the end of the line. */
+  #readInvalid(from: number, wanted: number): number {
+    const chunk = this.#chunk
     for (let at = from; at < chunk.length; at++) {
       const byte = chunk[at] as number
-      if (isString) {
-        // A JSON string cannot span lines, so this one is unterminated.
-        if (byte === LINE_FEED || byte === RETURN) return this.#finish(at)
-        if (isEscaped) {
-          isEscaped = false
-          this.#padding += byte === UNICODE_ESCAPE ? 5 : 1
-        } else if (byte === BACKSLASH) isEscaped = true
-        else if (byte === QUOTE) isString = false
-        continue
-      }
-      if (byte <= SPACE) {
-        if (depth === 0) return this.#finish(at)
-        this.#padding++
-        if (byte !== LINE_FEED && byte !== RETURN) continue
-        this.#endLine(at)
-        this.#isLineStart = true
-        continue
-      }
-      if (this.#isLineStart) {
-        const isItem = last === COMMA && open[depth - 1] === OPEN_LIST
-        const isValue = isItem || last === COLON || last === OPEN_LIST
-        if (byte === OPEN_OBJECT && !isValue) return this.#finish(at)
-        this.#isLineStart = false
-      }
-      if (byte === QUOTE) isString = true
-      else if (byte === OPEN_OBJECT || byte === OPEN_LIST) {
-        // Stray text precedes this bracket, and is reported separately.
-        if (depth === 0 && last !== 0) return this.#finish(at)
-        if (depth === MAX_DEPTH) return this.#finish(at + 1)
-        open[depth++] = byte
-      } else if (byte === CLOSE_OBJECT || byte === CLOSE_LIST) {
-        if (depth <= 1) return this.#finish(depth === 0 && last !== 0 ? at : at + 1)
-        depth--
-      } else if (byte === COMMA && depth === 0) return this.#finish(at)
-      last = byte
+      const isEnough = at - from >= wanted && !isContinuation(byte) && !isOfWord(byte)
+      if (isEnough || byte === LINE_FEED || byte === RETURN) return this.#finish(at)
     }
-    this.#depth = depth
-    this.#isString = isString
-    this.#isEscaped = isEscaped
-    this.#last = last
+    this.#wanted = wanted - (chunk.length - from)
     return chunk.length
   }
 
@@ -227,27 +202,26 @@ class EventSplitter {
   #finish(end: number): number {
     this.#keep(end)
     const bytes = this.#parts.length === 1 ? (this.#parts[0] as Buffer) : Buffer.concat(this.#parts)
-    if (bytes[0] === MARK && /^\ufeff+$/.test(bytes.toString('utf8'))) {
-      // A byte-order mark is invisible, so it does not count towards the column.
+    if (this.#wanted !== undefined && bytes.equals(MARK)) {
+      // It is invisible, so it does not count towards the column.
       this.#count(end)
       this.#column = this.#startAt[1]
-    } else this.#done.push(new EventText(bytes, ...this.#startAt))
+    } else {
+      const event = new EventText(bytes, ...this.#startAt)
+      this.#done.push(event)
+      if (this.#wanted !== undefined) this.#invalid = event
+    }
     this.#parts.length = 0
     this.#length = 0
-    this.#padding = 0
     this.#start = -1
-    this.#depth = 0
-    this.#isString = false
-    this.#isEscaped = false
-    this.#isLineStart = false
-    this.#last = 0
+    this.#wanted = undefined
     return end
   }
 
   #keep(end: number): void {
     const part = this.#chunk.subarray(this.#start, end)
     this.#length += part.length
-    if (this.#length > MAX_BYTES || this.#length - this.#padding > MAX_CONTENT_BYTES) {
+    if (this.#length > MAX_BYTES || this.#length - this.#scanner.padding > MAX_CONTENT_BYTES) {
       throw new LocatedInputError(
         'this event is too large, because a payload and its metadata may have 48 MiB together',
         ...this.#startAt,
@@ -269,7 +243,7 @@ class EventSplitter {
   #count(end: number): void {
     const chunk = this.#chunk
     for (let at = this.#counted; at < end; at++) {
-      if (((chunk[at] as number) & 0xc0) !== 0x80) this.#column++
+      if (!isContinuation(chunk[at] as number)) this.#column++
     }
     this.#counted = end
   }

@@ -29,9 +29,13 @@ export function parseLargeEvent(
   maxPayloadBytes: number,
 ): { value: object; json: string } {
   const members: Member[] = []
-  const scanner = new JsonScanner(bytes, (member) => {
-    if (members.push(member) > MAX_MEMBERS)
-      throw new InputError(`this is not an event, because it has more than ${MAX_MEMBERS} members`)
+  const scanner = new JsonScanner(bytes, {
+    onMember(member) {
+      if (members.push(member) > MAX_MEMBERS)
+        throw new InputError(
+          `this is not an event, because it has more than ${MAX_MEMBERS} members`,
+        )
+    },
   })
   if (!scanner.scan()) throw scanner.mistake()
   let [contentBytes, contentValues, otherValues] = [0, 0, 0]
@@ -49,7 +53,7 @@ export function parseLargeEvent(
     if (isContent) contentValues += values
     else otherValues += values
     if (otherValues > MAX_VALUES) {
-      const problem = `${name} has more than ${MAX_VALUES} values, which only the payload or metadata of an event may have`
+      const problem = `${name} has more than ${MAX_VALUES} values: if it has the events, pass only their list`
       throw new InputError(problem, name)
     }
     if (contentBytes > PAYLOAD_MAX_BYTES + LARGE_EVENT_BYTES)

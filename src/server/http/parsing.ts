@@ -49,8 +49,10 @@ export async function scanInTurns(scanner: JsonScanner, owner: TurnOwner): Promi
 export async function parseLarge(piece: EventText, owner: TurnOwner): Promise<ParsedJson> {
   const { bytes } = piece
   const members: Member[] = []
-  const scanner = new JsonScanner(bytes, (member) => {
-    if (members.push(member) > MAX_MEMBERS) throw tooMany('members', MAX_MEMBERS)
+  const scanner = new JsonScanner(bytes, {
+    onMember(member) {
+      if (members.push(member) > MAX_MEMBERS) throw tooMany('members', MAX_MEMBERS)
+    },
   })
   if (!(await scanInTurns(scanner, owner))) throw piece.locate(scanner.mistake())
   if (members.length === 0) return parseSmall(piece)

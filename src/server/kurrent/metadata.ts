@@ -55,9 +55,11 @@ function membersOf(data: Uint8Array): Member[] | undefined {
   if (data.length > MAX_METADATA_BYTES) return undefined
   const bytes = asBuffer(data)
   const members: Member[] = []
-  const scanner = new JsonScanner(bytes, ({ nameStart, nameEnd, start, end }) => {
-    const name = parseJson(bytes.toString('utf8', nameStart, nameEnd))
-    members.push([name, bytes.toString('utf8', start, end)])
+  const scanner = new JsonScanner(bytes, {
+    onMember({ nameStart, nameEnd, start, end }) {
+      const name = parseJson(bytes.toString('utf8', nameStart, nameEnd))
+      members.push([name, bytes.toString('utf8', start, end)])
+    },
   })
   const isObject = scanner.scan() && (members.length > 0 || /^\s*\{/.test(bytes.toString()))
   return isObject ? members : undefined
