@@ -153,7 +153,7 @@ const checkpoints: Check = async (store, { has }) => {
   expect(await handledBy(store, 'rewound', { entity: 'job:*' })).toHaveLength(3)
 }
 
-const failures: Check = async (store) => {
+const failures: Check = async (store, { has }) => {
   const [jobs, bad] = [{ entity: 'job:*' }, ['job:bad@0', 'job:bad@1']]
   expect(await handledBy(store, 'parking', jobs)).toEqual([])
   expect(await store.consumers.retry('parking')).toBe(1)
@@ -171,7 +171,9 @@ const failures: Check = async (store) => {
     jobs,
     ({ entity }, { attempt }) => void attempts.push(`${entity} ${attempt}`),
   )
-  await expect.poll(() => attempts).toEqual(['job:bad 2', 'job:bad 1'])
+  await expect
+    .poll(() => attempts)
+    .toEqual([`job:bad ${has('storedRetries') ? 2 : 1}`, 'job:bad 1'])
 }
 
 const steps: Check = async (store) => {

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { generateKey } from '../../index.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { PERSONAL } from './application.mjs'
 import { handledBy, loaded } from './continuing.js'
 import { featuresOf } from './features.mjs'
@@ -42,13 +43,13 @@ describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) 
     const { store } = await opened()
     const state = has('declarations') ? 3 : 2
     expect(await loaded(store, 'people', 'ada')).toEqual({ state, applied: 0 })
-    expect(await store.erase('ada')).toMatchObject({ keys: 1 })
+    const warnings = await warningsOf('TETRALOG_STILL_READABLE', () => store.erase('ada'))
+    expect(warnings).toEqual(has('encryptedErrors') ? [] : [expect.stringContaining("'printing'")])
     expect(await loaded(store, 'people', 'ada')).toEqual({ state, applied: state })
     expect(await store.stream('ada').first()).toMatchObject({ erased: true })
-    const errors = (await store.consumers.parked('printing').toArray()).map(({ error }) => error)
-    expect(errors.filter((error) => error.includes('note of'))).toEqual([
-      'Cannot print the note of eve.',
-    ])
+    const parked = await store.consumers.parked('printing').toArray()
+    const quoting = parked.filter(({ error }) => error.includes('note of')).map(({ key }) => key)
+    expect(quoting).toEqual(has('encryptedErrors') ? ['eve'] : ['ada', 'bob', 'eve'])
     expect(await store.consumers.retry('printing')).toBe(3)
     expect(await handledBy(store, 'printing', { fact: 'noted' })).toHaveLength(6)
   })

@@ -10,6 +10,7 @@ const FIRST = {
   state: EARLY[1],
   // It also brought clients, and folds with `facts`.
   clusters: EARLY[2],
+  eventCounts: EARLY[2],
   textIds: EARLY[2],
   // It also brought filters by id.
   globs: EARLY[3],
@@ -22,8 +23,10 @@ const FIRST = {
   // It also brought compressed and cold segments.
   buckets: '0.2.0',
   declarations: '0.2.0',
+  encryptedErrors: '0.2.0',
   exactNumbers: '0.2.0',
   sql: '0.2.0',
+  storedRetries: '0.2.0',
   timers: '0.2.0',
   storedDeclarations: '0.3.0',
 }

@@ -1,5 +1,5 @@
 // The fixtures that releases have written. See ../fixtures/README.md.
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'vitest'
@@ -11,15 +11,23 @@ import { readingsOf } from './readings.mjs'
 
 const FOLDER = fileURLToPath(new URL('../fixtures/releases', import.meta.url))
 
-export const RELEASES = readdirSync(FOLDER).sort()
+export const RELEASES = readdirSync(FOLDER).sort((a, b) =>
+  a.localeCompare(b, 'en', { numeric: true }),
+)
 
 /** Returns the releases that have a feature. */
 export const releasesWith = (feature: string): string[] =>
   RELEASES.filter((release) => featuresOf(release)(feature))
 
-/** Returns the releases that have written a fixture. */
-export const releasesThatWrote = (name: string): string[] =>
-  RELEASES.filter((release) => existsSync(join(FOLDER, release, `${name}.br`)))
+/** Returns the options of a test that takes long, which `npm test` runs only for the newest release. */
+export const slowUnlessNewest = (release: string) => ({
+  tags: release === RELEASES.at(-1) ? [] : ['slow'],
+  timeout: 120_000,
+})
+
+/** 0.2.0 had other words for an erased error message, which are replaced when the message is read. */
+const reworded = (readings: string): string =>
+  readings.replaceAll('personal data of its event.', 'personal data that it may have quoted.')
 
 /** A fixture, unpacked into a temporary folder. */
 export class Fixture {
@@ -29,7 +37,9 @@ export class Fixture {
 
   constructor(release: string, name: string) {
     this.has = featuresOf(release)
-    this.readings = JSON.parse(readFileSync(join(FOLDER, release, `${name}.json`), 'utf8'))
+    this.readings = JSON.parse(
+      reworded(readFileSync(join(FOLDER, release, `${name}.json`), 'utf8')),
+    )
     unpack(readFileSync(join(FOLDER, release, `${name}.br`)), this.folder)
   }
 

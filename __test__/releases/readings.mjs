@@ -61,7 +61,8 @@ async function stateOf(store, entities) {
 
 /** `has` tells the features of the release that has written the store. */
 export async function readingsOf(store, has) {
-  const entities = await listOf(store.entities(), 'entity events version position')
+  const members = `entity ${has('eventCounts') ? 'events ' : ''}version position`
+  const entities = await listOf(store.entities(), members)
   const readings = {
     id: store.id,
     head: await store.head(),

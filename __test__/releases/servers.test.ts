@@ -18,7 +18,7 @@ import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { counter, filtersFor, rowPerEvent } from './application.mjs'
 import { expectToContinue, WORKLOAD_WARNINGS } from './continuing.js'
-import { Fixture, releasesWith } from './fixtures.js'
+import { Fixture, releasesWith, slowUnlessNewest } from './fixtures.js'
 
 allowWarnings('TETRALOG_JOURNAL_UNSAFE', 'TETRALOG_PROJECTION_UNSAFE', ...WORKLOAD_WARNINGS)
 
@@ -30,7 +30,7 @@ beforeAll(async () => {
 afterAll(() => postgres?.stop())
 
 async function restorePostgres(fixture: Fixture): Promise<string> {
-  await postgres.query('DROP SCHEMA public CASCADE; CREATE SCHEMA public')
+  await postgres.query('DROP SCHEMA IF EXISTS public, north CASCADE; CREATE SCHEMA public')
   await postgres.query(fixture.text('postgres.sql'))
   return postgres.connectionString
 }
@@ -62,6 +62,7 @@ describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
   ] as const)
     test.runIf(isInstalled)(
       `continues over ${kind} on current, lagging and empty directories`,
+      slowUnlessNewest(release),
       async () => {
         const fixture = new Fixture(release, kind)
         const journal = await JOURNALS[kind](fixture)
@@ -82,7 +83,6 @@ describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
           expect((await node.verify()).ok).toBe(true)
         }
       },
-      120_000,
     )
 })
 
@@ -119,3 +119,25 @@ describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
     await expectEachOnce(fixture, pool, postgres.query)
   })
 })
+
+test.runIf(hasPostgres)(
+  'a projection of 0.2.0 finds its checkpoint in another schema than its tables',
+  async () => {
+    const fixture = new Fixture('0.2.0', 'sql-schemas')
+    const pool = new pg.Pool({
+      connectionString: await restorePostgres(fixture),
+      options: '-c search_path=north,public',
+    })
+    onTestFinished(() => pool.end())
+    const store = await openStore(fixture.path('store'))
+    const options = {
+      ...rowPerEvent({ name: 'in-north', match: {} }),
+      reset: () => expect.unreachable(),
+    }
+    await using projection = await projectInto(store, pool, options)
+    await projection.upTo(await store.append({ entity: 'item', fact: 'noted' }))
+    expect(positions(await postgres.query('SELECT * FROM north.in_north ORDER BY 1'))).toEqual([
+      0, 1, 2,
+    ])
+  },
+)

@@ -15,7 +15,7 @@ import {
   WORKLOAD_WARNINGS,
 } from './continuing.js'
 import { featuresOf } from './features.mjs'
-import { Fixture, RELEASES, releasesWith } from './fixtures.js'
+import { Fixture, RELEASES, releasesWith, slowUnlessNewest } from './fixtures.js'
 
 allowWarnings(...WORKLOAD_WARNINGS)
 
@@ -36,7 +36,7 @@ describe.each(RELEASES)('a store of %s', (release) => {
     await check(await open(), fixture, open)
   })
 
-  test.runIf(has('state'))('continues from its backup', async () => {
+  test.runIf(has('state'))('continues from its backup', slowUnlessNewest(release), async () => {
     const fixture = new Fixture(release, 'plain')
     await expectToContinue(fixture, () => openStore(fixture.path('backup')))
   })
@@ -66,22 +66,26 @@ describe.each(RELEASES)('a store of %s', (release) => {
 })
 
 describe.each(releasesWith('protection'))('a protected store of %s', (release) => {
-  test.each(['store', 'backup'])('is authentic, and extends its signed head: %s', async (name) => {
-    const fixture = new Fixture(release, 'signed')
-    const { integrity, head } = JSON.parse(fixture.text('secrets.json'))
-    const open = () => openStore(fixture.path(name), { integrity })
-    const store = await open()
-    await fixture.expectReadings(store)
-    await store.signHead()
-    const reopened = await retention(store, fixture, open)
-    await deletions(reopened, fixture, open)
-    const report = await reopened.verify({ since: head })
-    expect(report).toMatchObject({ ok: true, authenticated: report.events })
-  })
+  test.each(['store', 'backup'])(
+    'is authentic, and extends its signed head: %s',
+    slowUnlessNewest(release),
+    async (name) => {
+      const fixture = new Fixture(release, 'signed')
+      const { integrity, head } = JSON.parse(fixture.text('secrets.json'))
+      const open = () => openStore(fixture.path(name), { integrity })
+      const store = await open()
+      await fixture.expectReadings(store)
+      await store.signHead()
+      const reopened = await retention(store, fixture, open)
+      await deletions(reopened, fixture, open)
+      const report = await reopened.verify({ since: head })
+      expect(report).toMatchObject({ ok: true, authenticated: report.events })
+    },
+  )
 })
 
 describe.each(releasesWith('buckets'))('of %s', (release) => {
-  test('a bucket is restored', async () => {
+  test('a bucket is restored', slowUnlessNewest(release), async () => {
     const [fixture, folder] = [new Fixture(release, 'bucket'), temporaryFolder()]
     await Store.restore(bucketOf(fixture), folder)
     await expectToContinue(fixture, () => openStore(folder))
@@ -92,7 +96,7 @@ describe.each(releasesWith('buckets'))('of %s', (release) => {
     ['bucket', 'an empty directory'],
     ['cold', 'its directory'],
     ['cold', 'an empty directory'],
-  ])('the %s store continues its bucket in %s', async (name, where) => {
+  ])('the %s store continues its bucket in %s', slowUnlessNewest(release), async (name, where) => {
     // The store notices that years have passed, and that an unpacked directory is a copy.
     allowWarnings('TETRALOG_BUCKET')
     const fixture = new Fixture(release, name)

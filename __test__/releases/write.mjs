@@ -9,6 +9,7 @@ import { join, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { pack } from './archive.mjs'
 import { featuresOf } from './features.mjs'
+import { HISTORIES } from './writing/histories.mjs'
 import { STORES } from './writing/stores.mjs'
 
 /** Formats readings with one line for each item of a list. */
@@ -31,16 +32,24 @@ async function write(path, givenName) {
   const name = givenName ?? version
   const release = {
     ...(await importFile('dist/index.js')),
+    entry: resolve(path, 'dist/index.js'),
     has: featuresOf(name),
     load: (entry) => importFile(exports[`./${entry}`].default),
   }
   const target = fileURLToPath(new URL(`../fixtures/releases/${name}`, import.meta.url))
   mkdirSync(target, { recursive: true })
-  for (const [fill, feature] of STORES) {
-    const file = join(target, fill.name)
-    if (!release.has(feature) || existsSync(`${file}.br`)) continue
+  const own = [
+    ...STORES.filter(([, feature]) => release.has(feature)),
+    ...HISTORIES.filter(([, writer]) => writer === name),
+  ]
+  for (const [fill] of own) {
+    const file = join(
+      target,
+      fill.name.replace(/[A-Z]/g, (one) => `-${one.toLowerCase()}`),
+    )
+    if (existsSync(`${file}.br`)) continue
     const [folder, scratch] = [0, 1].map(() => mkdtempSync(join(os.tmpdir(), 'tetralog-fixture-')))
-    writeFileSync(`${file}.json`, textOf(await fill(folder, { ...release, scratch })))
+    writeFileSync(`${file}.json`, textOf((await fill(folder, { ...release, scratch })) ?? {}))
     writeFileSync(`${file}.br`, pack(folder))
     for (const one of [folder, scratch]) rmSync(one, { recursive: true })
     console.log(`Wrote ${name}/${fill.name}.`)

@@ -3,37 +3,13 @@ import { execFileSync } from 'node:child_process'
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { pathToFileURL } from 'node:url'
 import { jetstreamManager } from '@nats-io/jetstream'
 import sqlite from 'node-sqlite3-wasm'
 import pg from 'pg'
 import { startNats, startPostgres } from '../../../dist/__test__/helpers/journal-servers.js'
 import { consumeAll, counter, DAY_MS, filtersFor, PERSONAL, rowPerEvent } from '../application.mjs'
-import { readingsOf } from '../readings.mjs'
+import { bucketIn, opener, SMALL, withStore, written } from './opening.mjs'
 import { appendEach, appends, deletions, refuse, retention, runAll, times } from './workloads.mjs'
-
-const SMALL = { segmentMaxBytes: 1 << 20 }
-
-/** Opens a store for `work`, and closes it. */
-export async function withStore(open, work) {
-  const store = await open()
-  const result = await work(store)
-  await store.close()
-  return result
-}
-
-/** Fills a store, and reads it after opening it again, so that the readings show only what is stored. */
-export async function written(open, { has }, work) {
-  await withStore(open, work)
-  return withStore(open, (store) => readingsOf(store, has))
-}
-
-export const opener =
-  (folder, { Store }, options = {}) =>
-  () =>
-    Store.open(join(folder, 'store'), { ...SMALL, ...options })
-
-export const bucketIn = (folder) => ({ url: pathToFileURL(join(folder, 'bucket')).href })
 
 async function plain(folder, release) {
   const open = opener(folder, release)
@@ -140,7 +116,7 @@ async function encrypted(folder, release) {
 }
 
 /** Runs `work` with a new PostgreSQL server, and saves all that its database then has as `postgres.sql`. */
-async function withPostgres(folder, work) {
+export async function withPostgres(folder, work) {
   const { connectionString, stop } = await startPostgres()
   try {
     const result = await work(connectionString)
