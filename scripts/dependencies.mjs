@@ -5,14 +5,16 @@ import { cpSync, existsSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { hostTarget } from './toolchain.mjs'
 
+/** The profiles of the tests and the lints. */
+const PROFILES = ['quick', 'debug']
+
 /**
  * @param {string} from No build may be running there.
  * @param {string} to
- * @param {readonly string[]} profiles By default, those of the tests and the lints.
  */
-export function copyDependencies(from, to, profiles = ['quick', 'debug']) {
+export function copyDependencies(from, to) {
   // With a named target, macros and build scripts are in the first of these folders, and libraries in the second.
-  for (const profile of profiles.flatMap((name) => [name, join(hostTarget(), name)])) {
+  for (const profile of PROFILES.flatMap((name) => [name, join(hostTarget(), name)])) {
     if (!existsSync(join(from, profile)) || existsSync(join(to, profile))) continue
     cpSync(join(from, profile), join(to, profile), {
       recursive: true,

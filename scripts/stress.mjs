@@ -45,7 +45,6 @@ const STRESS_TESTS = {
     '__test__/process/consumer-kills.test.ts',
   ),
   simulation: longTest('all features at once, compared with a model', '__test__/simulation'),
-  rpc: longTest('an older writer and cut connections, with kills', '__test__/rpc/model.test.ts'),
   nodes: longTest('nodes whose journal loses entries', '__test__/cluster/lost-entries.test.ts'),
   cluster: scriptWithAddon('nodes on real servers that fail', 'dist/__test__/cluster/real/main.js'),
   soak: scriptWithAddon('a server under load, with misbehaving clients', 'scripts/soak.mjs'),

@@ -18,7 +18,7 @@ await runSteps(async () => {
   if (selection !== 'rest') await runQuickTests(parts)
   if (selection === 'quick')
     console.log(
-      '"npm run test:all" adds the slow tests, earlier releases, disk faults, the repeats over RPC and the simulations.',
+      '"npm run test:all" adds the slow tests, disk faults, the repeats over RPC and the simulations.',
     )
   else await runOtherTests(parts)
 })

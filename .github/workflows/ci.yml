@@ -32,7 +32,7 @@ jobs:
       # Pinned, so that a new Clippy lint does not fail unrelated pull requests.
       RUSTUP_TOOLCHAIN: 1.95.0
     steps:
-      # The upgrade tests build earlier releases from the history, and skip themselves without it.
+      # The example imports the history of this repository.
       - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
       - uses: actions/setup-node@v6
@@ -50,7 +50,7 @@ jobs:
             ~/.cargo/registry
           key: >-
             ${{ matrix.part }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ env.WEEK }}-${{ hashFiles('Cargo.*', 'crates/*/Cargo.toml',
-            'package-lock.json', 'scripts/build-release.mjs', 'scripts/ci/programs.mjs') }}
+            'package-lock.json', 'scripts/ci/programs.mjs') }}
           restore-keys: ${{ matrix.part }}-${{ env.RUSTUP_TOOLCHAIN }}-
       - run: .ci/run ${{ matrix.part }}
 

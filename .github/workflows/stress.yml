@@ -40,7 +40,6 @@ jobs:
           - { name: simulation, servers: true }
           - { name: nodes, servers: true }
           - { name: node, servers: true }
-          - name: rpc
           - name: damage
           - name: asan
           - name: mutants
@@ -56,9 +55,7 @@ jobs:
       # Each round takes the next seed, so the seeds of two nights are a thousand apart.
       TETRALOG_SEED: ${{ github.run_number }}000
     steps:
-      # Some tests build earlier releases from the history.
       - uses: actions/checkout@v6
-        with: { fetch-depth: 0 }
       - uses: actions/setup-node@v6
         with: { node-version: 22 }
       - run: rustup toolchain install stable --profile minimal --no-self-update

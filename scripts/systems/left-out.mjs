@@ -29,9 +29,9 @@ const GUESTS = platforms.map(({ name }) => guest(name))
 /** @type {readonly LeftOut[]} */
 export const LEFT_OUT = [
   {
-    tags: ['releases', 'faults'],
+    tags: ['faults'],
     systems: [...MAC, ...WINDOWS],
-    reason: 'Earlier releases and the addon with faults are built only on Linux.',
+    reason: 'The addon with faults is built only on Linux.',
   },
   {
     tests: ['names the process that holds the lock, not the last writer'],

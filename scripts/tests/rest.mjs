@@ -23,11 +23,8 @@ function testPrograms() {
     .map(({ name }) => name)
 }
 
-/** Builds earlier releases, and an addon with injectable disk errors, whose path it passes to the tests. */
-async function buildVariants() {
-  // This comes first, because it copies Cargo's folder.
-  const releases = [node, 'scripts/build-release.mjs']
-  if (!(await step('Build earlier releases', releases, { showsOnlyFailure: false }))) return false
+/** Builds an addon with injectable disk errors, and passes its path to the tests. */
+function buildFaults() {
   return step('Build the addon with faults', [node, 'scripts/build-faults.mjs'], {
     onLine(path) {
       process.env.TETRALOG_FAULTS_ADDON = path
@@ -82,8 +79,8 @@ export async function runOtherTests(parts) {
     console.log(
       'Left out: the simulations and the Rust tests with crashes and many files, which need Linux.',
     )
-  // Cargo does one build at a time, and the TypeScript tests wait for these.
-  const isReady = parts.package && (!isLinux || (await buildVariants()))
+  // Cargo does one build at a time, and the TypeScript tests wait for this one.
+  const isReady = parts.package && (!isLinux || (await buildFaults()))
   const packageTests = isReady && testPackage()
   await allOf([packageTests, parts.engine && isLinux && testEngine(packageTests)])
   if (parts.engine) await testRust('Rust tests: documentation', [...workspace(), '--doc'])

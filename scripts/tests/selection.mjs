@@ -4,7 +4,6 @@
 /** A TypeScript test with one of these tags is not in `npm test`. */
 export const TAGS = [
   { name: 'slow', description: 'takes a second or more, and a quicker test covers its feature' },
-  { name: 'releases', description: 'needs the builds of earlier releases' },
   { name: 'faults', description: 'needs the addon with faults' },
 ]
 

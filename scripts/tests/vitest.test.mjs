@@ -26,8 +26,8 @@ test('every file that is left out exists', () => {
   expect(testFiles()).toEqual(expect.arrayContaining(LEFT_OUT.flatMap(({ files = [] }) => files)))
 })
 
-test('a Mac runs the slow tests, but not those that need other builds', () => {
+test('a Mac runs the slow tests, but not those that need the addon with faults', () => {
   expect(argumentsOn('darwin-arm64', { tagged: true })).toContain(
-    '--tags-filter=(slow or releases or faults) and not releases and not faults',
+    '--tags-filter=(slow or faults) and not faults',
   )
 })
