@@ -114,7 +114,7 @@ test('a command does not ask for keys that cannot encrypt an imported event', as
     temporaryFolder(),
     secretFile(JSON.stringify(event)),
   ])
-  expect(ended).toMatchObject(failed(1, 'commands cannot encrypt'))
+  expect(ended).toMatchObject(failed(1, 'Commands cannot encrypt'))
   expect(ended.stderr).not.toContain('--keys')
 })
 

@@ -26,7 +26,7 @@ export function fromData(error: ErrorData): Error {
 
 export function unreachable(url: string, reason: string): ErrorData {
   const message = `The server at ${url} cannot be reached: ${reason}. Check that it is running, and try again.`
-  return { code: 'ERR_UNREACHABLE', message, retryable: true, url }
+  return { code: 'ERR_UNREACHABLE', message, retryable: true, url, reason }
 }
 
 /** The process that writes a shared directory does not respond. */

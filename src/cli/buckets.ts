@@ -1,7 +1,9 @@
 // The options that name a store's bucket and control uploads to it.
+
 import type { BucketOptions } from '../types/index.js'
 import { byteCount, type Options, type OptionValues, UsageError, variable } from './command.js'
 import { secondsOf } from './filters.js'
+import { withFlag } from './flag-names.js'
 
 /** The option of all commands that open the files of a store. */
 export const BUCKET = {
@@ -77,24 +79,22 @@ export function uploadsOf(values: OptionValues<typeof UPLOADS>): BucketOptions |
   return bucket && { ...bucket, localBytes, deferPurge }
 }
 
-const FLAGS: Readonly<Record<string, string>> = {
-  'options.bucket.url': '--bucket',
-  'options.bucket.intervalMs': '--bucket-interval',
-  'options.bucket.historyMs': '--bucket-history',
-  'options.durability': '--durability',
-  'options.asOf': '--as-of',
-  'bucket.url': 'URL',
-  'target.url': '--to-bucket',
-  target: '--to-bucket',
-}
+const FLAGS = new Map(
+  Object.entries({
+    'options.bucket.url': '--bucket',
+    'options.bucket.intervalMs': '--bucket-interval',
+    'options.bucket.historyMs': '--bucket-history',
+    'options.durability': '--durability',
+    'options.asOf': '--as-of',
+    'bucket.url': 'URL',
+    'target.url': '--to-bucket',
+    target: '--to-bucket',
+  }),
+)
 
 /** Rewrites an error message of the library, so that it names the command's flags instead of the API's options. */
-export const withBucketFlags = (message: string): string =>
-  message
-    .replace(
-      /^[\w.]+/,
-      (argument) => (Object.hasOwn(FLAGS, argument) ? FLAGS[argument] : argument) as string,
-    )
+export const withBucketFlags = (error: unknown): string =>
+  withFlag(error, (argument) => FLAGS.get(argument))
     .replace('leave out create: false', 'pass --create')
     .replace('for historyMs', 'for --bucket-history')
     .replace(', or pass the option credentials', '')

@@ -1,4 +1,5 @@
 // The options that name a cluster's journal. No message here shows the address, which may contain a password.
+
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
@@ -7,6 +8,7 @@ import { isUnavailable, withAdvice } from '../cluster/errors.js'
 import { checkedJournal } from '../cluster/options.js'
 import type { Journal } from '../types/index.js'
 import { type Options, type OptionValues, UsageError, variable } from './command.js'
+import { withFlag } from './flag-names.js'
 import { shellWord } from './text.js'
 
 export const JOURNAL = {
@@ -76,10 +78,7 @@ export async function journalOf(values: JournalValues): Promise<Journal | undefi
   return kind.make(address, name).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
     throw new UsageError(
-      error.message
-        .replace(/^settings\.name/, '--journal-name')
-        .replace(/^settings\.\w+/, source)
-        .replace('an array of them', 'several with commas'),
+      withFlag(error, (argument) => (argument === 'settings.name' ? '--journal-name' : source)),
     )
   })
 }

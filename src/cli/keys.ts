@@ -3,14 +3,13 @@
 
 import { env } from 'node:process'
 import { readTextFile } from '../base/bounded-reads.js'
-import { TetralogError } from '../base/errors.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
 import { plainText } from '../base/plain-text.js'
-import { ENCRYPTION_ADVICE } from '../log/personal/codec/envelope.js'
 import { lacksKeys } from '../log/stats.js'
 import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
 import { type Options, type OptionValues, UsageError } from './command.js'
+import { causeOf, withFlag } from './flag-names.js'
 import type { Terminal } from './terminal.js'
 
 /** Options of all commands that open the files of a store. */
@@ -98,13 +97,8 @@ export function refuseKeyOptions(values: KeyValues): void {
   throw new UsageError(`--${option} is for a directory: a server has its own keys, so leave it out`)
 }
 
-/** Finds the `TetralogError` in an error's chain of causes. */
-export function causeOf(error: unknown): TetralogError | undefined {
-  if (error instanceof TetralogError) return error
-  return error instanceof Error ? causeOf(error.cause) : undefined
-}
-
 const ADVICE: Readonly<Record<string, string>> = {
+  encryption: 'Commands cannot encrypt, so call store.import() in a program.',
   missing:
     'Commands take keys from --keys or TETRALOG_KEYS, and a signer from --signer or TETRALOG_SIGNER.',
   unprotected:
@@ -114,15 +108,12 @@ const ADVICE: Readonly<Record<string, string>> = {
 /** Rewrites an error message about keys, so that its advice names flags and variables instead of the API's options. */
 export function withKeyAdvice(message: string, error: unknown): string {
   const cause = causeOf(error)
-  if (cause?.code === 'ERR_KEY' && message.includes(ENCRYPTION_ADVICE))
-    return message.replace(
-      ENCRYPTION_ADVICE,
-      'commands cannot encrypt, so call store.import() in a program',
-    )
-  const advice = cause?.code === 'ERR_KEY' ? ADVICE[cause.reason] : undefined
-  if (advice !== undefined) return `${message.replace(/\.$/, '')}. ${advice}`
-  return message.replace(
-    /^options\.(?:integrity\.)?(keys|signer)\b/,
-    (_, name: string) => `--${name} or TETRALOG_${name.toUpperCase()}`,
-  )
+  if (cause?.code !== 'ERR_KEY') return withFlag(error, keyFlagOf, message)
+  const advice = ADVICE['needsEncryption' in cause ? 'encryption' : cause.reason]
+  return advice === undefined ? message : `${message.replace(/\.$/, '')}. ${advice}`
+}
+
+function keyFlagOf(argument: string): string | undefined {
+  const [, name, rest] = /^options\.(?:integrity\.)?(keys|signer)\b(.*)/.exec(argument) ?? []
+  return name && `--${name} or TETRALOG_${name.toUpperCase()}${rest}`
 }

@@ -129,9 +129,8 @@ export function explainServerError(call: ServerCall, error: TetralogError): stri
     const fault = error.needed === 'read' ? 'is not known there' : 'does not have it'
     return `${needs}, and the token in ${source} ${fault}: pass another one with --token`
   }
-  // The cause is available only as the text of a Node.js error within the message.
-  const [, reason] = /cannot be reached: ([\s\S]*)\. Check that/.exec(error.message) ?? []
-  if (error.code !== 'ERR_UNREACHABLE' || reason === undefined) return error.message
+  const reason = error.code === 'ERR_UNREACHABLE' ? error.reason : undefined
+  if (reason === undefined) return error.message
   if (/wrong version number|packet length too long/.test(reason)) {
     return `the server at ${url} has no TLS: begin its URL with http://`
   }
@@ -145,7 +144,7 @@ export function explainServerError(call: ServerCall, error: TetralogError): stri
       : 'pass the certificate of its authority with --ca FILE'
     return `the certificate of ${url} is not trusted (${short}): ${advice}`
   }
-  const mayHaveTls = /^http:/i.test(url) && /answers 400|socket hang up|ECONNRESET/.test(reason)
+  const mayHaveTls = /^http:/i.test(url) && /socket hang up|ECONNRESET/.test(reason)
   return mayHaveTls
     ? `${error.message} If it has TLS, its URL begins with https://.`
     : error.message

@@ -174,5 +174,5 @@ async function explainOpenError(directory: string, error: unknown): Promise<stri
       return `${directory} is open for writing in ${holder}, which ${reason}`
     }
   }
-  return error instanceof Error ? withBucketFlags(error.message) : String(error)
+  return withBucketFlags(error)
 }

@@ -381,7 +381,7 @@ function serversOf(value: unknown, options: object): Server[] {
   const wrong = () =>
     invalidArgument(
       'settings.servers',
-      `must be a URL such as 'nats://user:password@host:4222', or an array of them; ${ESCAPING}`,
+      `must be a URL such as 'nats://user:password@host:4222', or several with commas or in an array; ${ESCAPING}`,
     )
   const texts: unknown[] = Array.isArray(value)
     ? [...value]

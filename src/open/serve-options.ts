@@ -82,11 +82,8 @@ export function serveOptions(options: unknown = {}): ServeSettings {
   const needed = { tls, tokens: tokens ?? jwt ?? tls?.ca }
   const missing = (['tls', 'tokens'] as const).filter((name) => needed[name] === undefined)
   if (host !== undefined && !isLoopback(host) && missing.length > 0 && !insecure) {
-    // src/cli/commands/serve.ts matches this wording, to name its flags instead of the options.
-    throw invalidArgument(
-      'options.host',
-      `is ${describe(host)}, which other machines may reach: set ${missing.join(' and ')} too, or insecure: true if the network protects the store`,
-    )
+    const problem = `is ${describe(host)}, which other machines may reach: set ${missing.join(' and ')} too, or insecure: true if the network protects the store`
+    throw Object.assign(invalidArgument('options.host', problem), { missing })
   }
   return settings
 }

@@ -41,12 +41,14 @@ export interface ErrorDetails {
   /**
    * An argument is invalid, and the call did nothing. `argument` is its path, such as `events[3].payload.total`, and
    * `suggestion` is the likely name of a mistyped option. `issues` is present if a schema rejected a payload. If one of
-   * your getters threw, that error is the `cause`.
+   * your getters threw, that error is the `cause`. `missing` lists the options that `serve()` needs for a `host` that other
+   * machines may reach.
    */
   ERR_INVALID_ARGUMENT: {
     argument: string
     suggestion: string | undefined
     issues?: readonly PayloadIssue[]
+    missing?: readonly ('tls' | 'tokens')[]
   }
   /** The `argument` has the size `actual`, which exceeds `limit`. */
   ERR_LIMIT_EXCEEDED: { argument: string; limit: number; actual: number }
@@ -120,8 +122,8 @@ export interface ErrorDetails {
   ERR_SUPERSEDED: { revision: number }
   /** The server does not accept the token, or the token lacks the permission in `needed`. */
   ERR_FORBIDDEN: { needed: 'read' | 'append' | 'admin' }
-  /** The server at `url` did not respond. */
-  ERR_UNREACHABLE: { url: string }
+  /** The server at `url` did not respond. `reason` says why, usually in the words of the runtime. */
+  ERR_UNREACHABLE: { url: string; reason?: string }
   /**
    * The `signal` of an append was aborted, or that of a command whose append was sent. Its reason is the `cause`.
    * `written` says whether the events may have been stored anyway.

@@ -2,6 +2,7 @@ import { generateKey } from '../../base/secrets.js'
 import { generateSigner } from '../../base/signer.js'
 import { Store } from '../../store.js'
 import { command, OUTPUT, UsageError } from '../command.js'
+import { withFlag } from '../flag-names.js'
 import { integrityOf, KEYS } from '../keys.js'
 
 export const keygen = command({
@@ -50,7 +51,7 @@ Run the command again after an interruption, or to protect the history later.`,
     const result = await Store.protect(directory, { keys, history, signal, onProgress }).catch(
       (error: Error) => {
         throw new Error(
-          error.message.replace(/^path\b/, () => directory),
+          withFlag(error, (argument) => (argument === 'path' ? directory : undefined)),
           { cause: error },
         )
       },

@@ -12,7 +12,7 @@ const textOf = ({ position, at }: RestorePoint): string =>
 
 function explain(error: unknown): never {
   if (!(error instanceof TetralogError)) throw error
-  throw new Error(withBucketFlags(error.message), { cause: error })
+  throw new Error(withBucketFlags(error), { cause: error })
 }
 
 export const restore = command({

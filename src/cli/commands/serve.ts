@@ -24,6 +24,7 @@ import {
   variable,
   wholeNumber,
 } from '../command.js'
+import { causeOf, withFlag } from '../flag-names.js'
 import { unusedNameProblem, withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { logProcess, logStore } from '../serve-log.js'
@@ -209,7 +210,7 @@ token has that permission anyway.`,
       return undefined
     } catch (error) {
       if (signal.aborted) throw error
-      const message = withoutPasswords(withKeyAdvice(withBucketFlags(messageOf(error)), error))
+      const message = withoutPasswords(withKeyAdvice(withBucketFlags(error), error))
       const { code, reason } =
         error instanceof TetralogError ? (error as { code: string; reason?: string }) : {}
       logger.log('error', 'failed', { message, code, reason })
@@ -440,19 +441,23 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
   }
 }
 
-/** Rewrites an error message about `serve()`'s options, so that it names the command's flags instead. */
-function withServeFlags(error: unknown): string {
-  const { message } = error as Error
-  if (!(error instanceof TetralogError) || error.code !== 'ERR_INVALID_ARGUMENT') return message
-  return message
+const serveFlagOf = (argument: string): string =>
+  argument
     .replace(/^options\.jwt\.jwks/, '--jwks')
-    .replace(/^options\.jwt\./, '--jwt-')
+    .replace(/^options\.(jwt|tls)\./, '--$1-')
     .replace(/^options\.origins/, '--allow-origin')
-    .replace(/^options\.tls\./, '--tls-')
-    .replace(/^options\.tls /, '--tls-cert and --tls-key ')
+    .replace(/^options\.tls$/, '--tls-cert and --tls-key')
     .replace(/^options\./, '--')
-    .replace('set tls and tokens', 'pass --tls-cert, --tls-key and --tokens')
-    .replace('set tls', 'pass --tls-cert and --tls-key')
-    .replace('set tokens', 'pass --tokens')
-    .replace('insecure: true', '--insecure')
+
+const PROTECTING_FLAGS = { tls: ['--tls-cert', '--tls-key'], tokens: ['--tokens'] } as const
+
+/** Returns the message of an error about `serve()`'s options, with the command's flags instead. */
+function withServeFlags(error: unknown): string {
+  const cause = causeOf(error)
+  if (cause?.code !== 'ERR_INVALID_ARGUMENT' || cause.missing === undefined)
+    return withFlag(error, serveFlagOf)
+  const flags = new Intl.ListFormat('en-GB').format(
+    cause.missing.flatMap((option) => PROTECTING_FLAGS[option]),
+  )
+  return `--host is an address that other machines may reach: pass ${flags} too, or --insecure if the network protects the store.`
 }

@@ -5,6 +5,7 @@ import { hidePath, secretsIn } from '../../server/core/signing-keys.js'
 import { readTexts } from '../../server/core/watched-files.js'
 import { command, UsageError } from '../command.js'
 import { FILTERS, filterOf, secondsOf } from '../filters.js'
+import { withFlag } from '../flag-names.js'
 
 export const token = command({
   summary: 'print a signed token (JWT) for a server',
@@ -61,9 +62,10 @@ server's token file, where JTI is the id that --json prints.`,
       checkClaim(tetralog)
       secret = secretsIn((await readTexts([path]).catch(hidePath)).join(), path)[0]
     } catch (error) {
-      const { message } = error as Error
       throw new UsageError(
-        message.replace(/^tetralog\./, '--').replace(/^options\.jwt\./, '--jwt-'),
+        withFlag(error, (argument) =>
+          argument.replace(/^tetralog\./, '--').replace(/^options\.jwt\./, '--jwt-'),
+        ),
       )
     }
     const { SignJWT } = await import('jose')

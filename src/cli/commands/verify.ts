@@ -1,5 +1,4 @@
 import { tmpdir } from 'node:os'
-import { messageOf } from '../../base/describe.js'
 import { bucketReason } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { readBucketRecord } from '../../log/bucket-record.js'
@@ -9,7 +8,8 @@ import { contextOf, type Store } from '../../store.js'
 import type { Damage, LostEvents, VerifyReport } from '../../types/index.js'
 import { bucketOf, withBucketFlags } from '../buckets.js'
 import { command, DAMAGED, type Invocation, OUTPUT } from '../command.js'
-import { causeOf, integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
+import { causeOf } from '../flag-names.js'
+import { integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
 import { vaultNote } from '../vault-note.js'
@@ -95,7 +95,7 @@ async function checkBucket({ values, signal, terminal }: Invocation<typeof STORE
     return { url, position }
   } catch (error) {
     if (!['missing', 'diverged'].includes(bucketReason(error) ?? '')) throw error
-    return { url, problem: `The backup cannot be restored. ${withBucketFlags(messageOf(error))}` }
+    return { url, problem: `The backup cannot be restored. ${withBucketFlags(error)}` }
   }
 }
 

@@ -311,9 +311,8 @@ export const vaultErrors: WeakSet<object> = new WeakSet()
 
 export const isVaultError = (error: unknown): boolean => vaultErrors.has(error as object)
 
-export const ENCRYPTION_ADVICE = 'open the store with the option encryption: { keys, vault }'
-
 /** Creates the error for an operation that needs the option `encryption`. */
 export function encryptionMissing(what: string, subject?: string): TetralogError {
-  return keyError('missing', `${what} needs the vault and its keys: ${ENCRYPTION_ADVICE}.`, subject)
+  const message = `${what} needs the vault and its keys: open the store with the option encryption: { keys, vault }.`
+  return Object.assign(keyError('missing', message, subject), { needsEncryption: true })
 }
