@@ -184,6 +184,13 @@ describe('an import', () => {
     expect(String(error)).toMatch(message)
   })
 
+  test('of an object with a huge list says which members may be so large', async () => {
+    const content = `{"type":"Placed","lines":[${Array(1_000_000).fill(0)}]}`
+    await expect(importText(await memoryStore(), content)).rejects.toThrow(
+      'lines has more than 1000000 values, which only the payload or metadata of an event may have.',
+    )
+  })
+
   test('that was interrupted goes on, whatever its portions were', async () => {
     const store = await memoryStore()
     const events = Array.from({ length: 9000 }, (_, n) =>

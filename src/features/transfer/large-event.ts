@@ -53,7 +53,7 @@ export function parseLargeEvent(
     if (isContent) contentValues += values
     else otherValues += values
     if (otherValues > MAX_VALUES) {
-      const problem = `${name} has more than ${MAX_VALUES} values: if it has the events, pass only their list`
+      const problem = `${name} has more than ${MAX_VALUES} values, which only the payload or metadata of an event may have`
       throw new InputError(problem, name)
     }
     if (contentBytes > PAYLOAD_MAX_BYTES + LARGE_EVENT_BYTES)
