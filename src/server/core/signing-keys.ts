@@ -2,7 +2,7 @@
 
 import { createPublicKey, type JsonWebKey } from 'node:crypto'
 import type { JSONWebKeySet, JWK } from 'jose'
-import { decodedText } from '../../base/decoding.js'
+import { decodedText, NOT_TEXT } from '../../base/decoding.js'
 import { isRecord } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { plainText } from '../../base/plain-text.js'
@@ -185,7 +185,15 @@ async function download(url: string, signal: AbortSignal): Promise<string> {
 
 /** Rethrows the error of reading a secret's file without its path, which may be the secret itself. */
 export function hidePath(error: unknown): never {
-  if (hasCode(error, 'ERR_INVALID_ARGUMENT')) throw error
+  if (hasCode(error, 'ERR_INVALID_ARGUMENT')) {
+    const { argument } = error as { argument?: string }
+    if (argument === 'options.jwt.secret') throw error
+    // The file was read but is not text, so its path is no secret.
+    throw invalidArgument(
+      'options.jwt.secret',
+      `names ${argument}, which ${NOT_TEXT}. A secret cannot be raw bytes: ${MAKE_SECRET}`,
+    )
+  }
   throw invalidArgument(
     'options.jwt.secret',
     'must be the path of a readable file that has the secret',
