@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Store, TetralogError } from '../../index.js'
-import { decodeIncrement, decodeManifest } from '../../src/bucket/format.js'
+import { decodeIncrement, decodeManifest, encodeManifest } from '../../src/bucket/format.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { FolderBucket, objectsOfFixture } from './backups.js'
@@ -93,6 +93,28 @@ test('the parsers refuse a damaged object with a coded error, or accept it', () 
     }
   }
   fc.assert(fc.property(damage, fc.option(fc.nat(2000), { freq: 2 }), parse), cases(2000))
+})
+
+test('a manifest keeps the members that this release does not know, and is refused for a wrong one that it knows', () => {
+  const key = DESCRIBING.findLast((one) => one.startsWith('manifests/')) as string
+  const { sha256: _, ...manifest } = decodeManifest(OBJECTS[key] as Buffer, key)
+  const later = {
+    ...manifest,
+    later: 1,
+    point: { ...manifest.point, later: [2] },
+    files: manifest.files.map((file) => ({ ...file, later: { nested: 3 } })),
+    settings: { historyMs: 5, later: 4 },
+  }
+  expect(decodeManifest(encodeManifest(later), key)).toMatchObject(later)
+  for (const wrong of [
+    { settings: [] },
+    { settings: { historyMs: 0.5 } },
+    { next: undefined },
+    { parent: null },
+  ])
+    expect(() => decodeManifest(encodeManifest({ ...later, ...wrong } as never), key)).toThrow(
+      `The object ${key} is damaged`,
+    )
 })
 
 test('a restore from damaged objects gives a beginning of the log, or nothing', {

@@ -1,11 +1,12 @@
 // Encodes and validates manifests and increments, as docs/format.md specifies them. Everything from a bucket is
 // untrusted, because its names become paths and its lengths become file sizes.
 import { createHash } from 'node:crypto'
+import { type GenericSchema, is } from 'valibot'
 import { isRecord } from '../base/describe.js'
 import { fromData } from '../base/error-data.js'
 import { bucketError } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
-import { isKeyIn } from './keys.js'
+import { INCREMENT_HEADER, MANIFEST, RESTORED_POINT, SETTINGS } from './schemas.js'
 
 /** The format that is written. All earlier ones are read too. */
 export const FORMAT = 2
@@ -144,8 +145,6 @@ export interface Increment extends IncrementHeader {
 
 const SKIPPABLE_FRAME = 0x184d2a50
 const FRAME_HEADER_BYTES = 8
-const FILE_MAX_BYTES = 2 ** 32
-const NAME = /^(?:state\/\d{10}\/)?segments\/\d{10}(?:\.\d{1,20})?\.seg$/
 
 export const isOfStateLog = (name: string): boolean => name.startsWith('state/')
 
@@ -210,7 +209,7 @@ export function encodeIncrement({ parts, ...header }: Increment): Buffer {
 
 /** `where` names the object in error messages. */
 export function decodeManifest(bytes: Buffer, where: string): Manifest {
-  return decodeJson<Manifest>(bytes, where, isManifest)
+  return decodeJson<Manifest>(bytes, where, MANIFEST)
 }
 
 export function decodeIncrement(bytes: Buffer, where: string): Increment {
@@ -221,7 +220,7 @@ export function decodeIncrement(bytes: Buffer, where: string): Increment {
   const { replacesState, ranges, point } = decodeJson<IncrementHeader>(
     json,
     where,
-    isIncrementHeader,
+    INCREMENT_HEADER,
   )
   const parts = ranges.map(({ size }) => {
     end += size
@@ -243,7 +242,7 @@ export function damaged(where: string): Error {
   )
 }
 
-function decodeJson<T>(bytes: Buffer, where: string, isValid: Check): T {
+function decodeJson<T>(bytes: Buffer, where: string, schema: GenericSchema): T {
   if (bytes.subarray(-CHECKSUM_BYTES).toString() !== checksumOf(bytes.subarray(0, -CHECKSUM_BYTES)))
     throw damaged(where)
   let value: unknown
@@ -257,102 +256,10 @@ function decodeJson<T>(bytes: Buffer, where: string, isValid: Check): T {
     const message = `The object ${where} has format ${format}, and this version reads format ${FORMAT}: use a newer version.`
     throw fromData({ code: 'ERR_FORMAT', message, path: where })
   }
-  if ((format !== 1 && format !== FORMAT) || !isValid(value)) throw damaged(where)
+  if ((format !== 1 && format !== FORMAT) || !is(schema, value)) throw damaged(where)
   return value as T
 }
 
-type Check = (value: unknown) => boolean
+export const isRestoredPoint = (value: unknown): value is RestoredPoint => is(RESTORED_POINT, value)
 
-const shape =
-  (members: Readonly<Record<string, Check>>): Check =>
-  (value) =>
-    isRecord(value) &&
-    Object.entries(members).every(([name, check]) => check((value as never)[name]))
-const listOf =
-  (check: Check): Check =>
-  (value) =>
-    Array.isArray(value) && value.every(check)
-const optional =
-  (check: Check): Check =>
-  (value) =>
-    value === undefined || check(value)
-const matches =
-  (pattern: RegExp): Check =>
-  (value) =>
-    typeof value === 'string' && pattern.test(value)
-const upTo =
-  (max: number): Check =>
-  (value) =>
-    Number.isInteger(value) && (value as number) >= 0 && (value as number) <= max
-
-const isCount = upTo(Number.MAX_SAFE_INTEGER)
-const isFlag: Check = (value) => typeof value === 'boolean'
-const isHex = matches(/^(?:[0-9a-f]{2}){1,256}$/)
-const isId = matches(/^[0-9a-f-]{36}$/)
-const END = { events: isCount, manifest: isHex }
-const RANGE = { offset: upTo(FILE_MAX_BYTES), length: upTo(FILE_MAX_BYTES), size: isCount }
-const FILE = { name: matches(NAME), salt: isHex }
-
-const isPoint = shape({
-  store: isId,
-  at: upTo(8.64e15),
-  skipped: optional(Number.isSafeInteger),
-  peaks: optional(listOf(isCount)),
-  log: shape(END),
-  state: optional(shape({ ...END, current: isHex, link: optional(isHex) })),
-  tombstones: isCount,
-  link: optional(isHex),
-  tombstone: optional(isId),
-  lost: isCount,
-})
-
-const STORED = { ...RANGE, key: (key: unknown) => isKeyIn('files/', key), sha256: isHex }
-const isStoredRange = shape(STORED)
-
-const areContiguous: Check = (objects) => {
-  if (!listOf(isStoredRange)(objects)) return false
-  let end = 0
-  for (const { offset, length } of objects as FileRange[]) end = offset === end ? end + length : -1
-  return end > 0
-}
-
-const isSpan = shape({ manifest: (key) => isKeyIn('manifests/', key), end: isCount })
-
-export const isRestoredPoint = (value: unknown): value is RestoredPoint =>
-  shape({ point: isPoint, span: isSpan })(value)
-
-export const isRecordedSettings = shape({
-  historyMs: optional(isCount),
-  localBytes: optional(isCount),
-  segmentMaxBytes: optional(isCount),
-  deferPurge: optional(isFlag),
-  isDefaultDurability: optional(isFlag),
-})
-
-const isManifest = shape({
-  settings: optional(isRecordedSettings),
-  handovers: optional(listOf(isHex)),
-  point: isPoint,
-  next: isCount,
-  parent: optional(isSpan),
-  files: listOf(
-    shape({
-      ...FILE,
-      objects: areContiguous,
-      fingerprint: isHex,
-      sealed: isFlag,
-      compressed: isFlag,
-      index: optional(isStoredRange),
-      cold: optional(isStoredRange),
-      values: optional(
-        listOf(shape({ ...STORED, name: matches(/^runs\/v[\da-f-]{1,100}\.values$/) })),
-      ),
-    }),
-  ),
-})
-
-const isIncrementHeader = shape({
-  replacesState: isFlag,
-  ranges: listOf(shape({ ...FILE, ...RANGE })),
-  point: optional(isPoint),
-})
+export const isRecordedSettings = (value: unknown): boolean => is(SETTINGS, value)
