@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Store, TetralogError } from '../../index.js'
-import { decodeIncrement, decodeManifest, encodeManifest } from '../../src/bucket/format.js'
+import {
+  decodeIncrement,
+  decodeManifest,
+  encodeManifest,
+  type Manifest,
+} from '../../src/bucket/format.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { FolderBucket, objectsOfFixture } from './backups.js'
@@ -97,7 +102,8 @@ test('the parsers refuse a damaged object with a coded error, or accept it', () 
 
 test('a manifest keeps the members that this release does not know, and is refused for a wrong one that it knows', () => {
   const key = DESCRIBING.findLast((one) => one.startsWith('manifests/')) as string
-  const { sha256: _, ...manifest } = decodeManifest(OBJECTS[key] as Buffer, key)
+  const decoded: Manifest & { sha256?: string } = decodeManifest(OBJECTS[key] as Buffer, key)
+  const { sha256: _, ...manifest } = decoded
   const later = {
     ...manifest,
     later: 1,

@@ -23,7 +23,7 @@ import type { Fixture } from './fixtures.js'
 
 type Open = () => Promise<Store>
 /** A check may close the store and open it again. It then returns the new one. */
-type Check = (store: Store, fixture: Fixture, open: Open) => Promise<unknown>
+type Check = (store: Store, fixture: Fixture, open: Open) => Promise<Store | undefined>
 
 /** Runs a consumer until it has read the log, and returns the events that it has handled, as `entity@version`. */
 export async function handledBy(store: Store, name: string, match: object, options = {}) {
@@ -93,7 +93,7 @@ const commands: Check = async (store, { has }) => {
 export const deletions: Check = async (store) => {
   const hidden = { entity: 'hidden:whole', fact: 'noted', id: uuid(5), payload: 'hidden secret' }
   expect(await store.append(hidden)).toMatchObject({ duplicate: true })
-  await store.undelete(await store.meta.get('deletion:hidden'))
+  await store.undelete((await store.meta.get('deletion:hidden')) as string)
   expect((await store.latest('hidden:whole'))?.payload).toBe('hidden secret')
   await store.compact()
   expect(await store.exists('purged:whole')).toBe(false)
@@ -103,7 +103,7 @@ export const deletions: Check = async (store) => {
   }
 }
 
-export const retention: Check = async (first, { has }, open) => {
+export const retention = async (first: Store, { has }: Fixture, open: Open): Promise<Store> => {
   let store = first
   const rules = filtersFor('expired', has)
   for (const { hit, miss } of rules) await store.append([miss, hit(2)])
@@ -114,10 +114,10 @@ export const retention: Check = async (first, { has }, open) => {
   // Rules are applied soon after a store has opened.
   await store.close()
   store = await open()
-  const left = [
+  const left: [string, number[]][] = [
     ['aged', [1]],
     ['sensor', [3]],
-    ...rules.map(({ miss }) => [miss.entity, [0, 3, 4]]),
+    ...rules.map(({ miss }): [string, number[]] => [miss.entity, [0, 3, 4]]),
   ]
   for (const [entity, versions] of left)
     await expect.poll(() => versionsOf(store, entity), { message: entity }).toEqual(versions)

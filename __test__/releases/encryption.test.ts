@@ -1,6 +1,6 @@
 // The encrypted stores and vaults that each release has written.
 import { describe, expect, test } from 'vitest'
-import { generateKey } from '../../index.js'
+import { generateKey, type Store } from '../../index.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { PERSONAL } from './application.mjs'
@@ -17,7 +17,10 @@ const registered = (entity: string, email: string) => ({
 describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) => {
   const has = featuresOf(release)
 
-  async function opened(fixture = new Fixture(release, 'encrypted'), more = {}) {
+  async function opened(
+    fixture = new Fixture(release, 'encrypted'),
+    more: { keys?: string; vault?: Store } = {},
+  ) {
     const { keys } = JSON.parse(fixture.text('secrets.json'))
     const encryption = { keys, ...(has('declarations') && { personal: PERSONAL }), ...more }
     const vault = encryption.vault ?? (await openStore(fixture.path('vault')))
@@ -25,7 +28,9 @@ describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) 
       fixture,
       keys,
       vault,
-      store: await openStore(fixture.path('store'), { encryption: { ...encryption, vault } }),
+      store: await openStore(fixture.path('store'), {
+        encryption: { ...encryption, vault },
+      } as never),
     }
   }
 

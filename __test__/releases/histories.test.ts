@@ -28,7 +28,7 @@ async function withKeys<T>(
   await using store = await openStore(fixture.path('store'), {
     encryption: { keys, vault, personal },
     ...options,
-  })
+  } as never)
   return await work(store)
 }
 

@@ -36,7 +36,7 @@ async function restorePostgres(fixture: Fixture): Promise<string> {
 }
 
 /** Each puts the journal of a fixture into its server, and returns a function that connects to it. */
-const JOURNALS: Record<string, (fixture: Fixture) => Promise<() => Journal>> = {
+const JOURNALS: Record<'postgres' | 'nats', (fixture: Fixture) => Promise<() => Journal>> = {
   async postgres(fixture) {
     const connectionString = await restorePostgres(fixture)
     return () => postgresJournal({ name: 'shop', connectionString })
@@ -75,8 +75,8 @@ describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
         const nodes = await Promise.all(folders.map(open))
         for (const node of nodes) await fixture.expectReadings(node)
         const chosen = kind === 'postgres' ? 0 : 2
-        await nodes[chosen].close()
-        await expectToContinue(fixture, () => open(folders[chosen]))
+        await nodes[chosen]?.close()
+        await expectToContinue(fixture, () => open(folders[chosen] as string))
         for (const [nth, node] of nodes.toSpliced(chosen, 1).entries()) {
           const { state } = await node.execute(counter('hot'), 'hot', () => ({ fact: 'counted' }))
           expect(state).toBe(7 + nth)
@@ -89,7 +89,7 @@ describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
 describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
   async function expectEachOnce(
     fixture: Fixture,
-    database: object,
+    database: sqlite.Database | pg.Pool,
     rowsOf: (text: string) => Promise<unknown[]>,
   ) {
     const store = await openStore(fixture.path('store'))
@@ -97,11 +97,12 @@ describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
     for (const filter of filtersFor('sql', fixture.has)) {
       for (const event of [filter.miss, filter.hit(3)]) await store.append(event)
       const options = { ...rowPerEvent(filter), reset: () => expect.unreachable() }
-      await using projection = await projectInto(store, database, options)
+      await using projection = await projectInto(store, database as pg.Pool, options)
       await projection.upTo()
       const rows = await rowsOf(`SELECT position FROM ${options.name} ORDER BY position`)
       expect(rows).toHaveLength(4)
-      expect(positions(rows)).toEqual(positions(await store.query(filter.match).toArray()))
+      const matching = positions(await store.query(filter.match).toArray())
+      expect(rows).toEqual(matching.map((position) => ({ position })))
     }
   }
 
@@ -136,8 +137,8 @@ test.runIf(hasPostgres)(
     }
     await using projection = await projectInto(store, pool, options)
     await projection.upTo(await store.append({ entity: 'item', fact: 'noted' }))
-    expect(positions(await postgres.query('SELECT * FROM north.in_north ORDER BY 1'))).toEqual([
-      0, 1, 2,
-    ])
+    expect(await postgres.query('SELECT * FROM north.in_north ORDER BY 1')).toEqual(
+      [0, 1, 2].map((position) => ({ position })),
+    )
   },
 )
