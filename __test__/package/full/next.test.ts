@@ -2,14 +2,16 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { bin, pack, project, projectWith, removeProjects } from '../projects.js'
+import { bin, pack, project, projectWith, removeProjects, run } from '../projects.js'
 import { filesOf, type Server, serve } from './recipes.js'
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 })
 
+const PROVIDER = '@aws-sdk/credential-provider-node'
 const TOOLS = [
   ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1'],
   ...['typescript@5.9.3', '@types/node@20.19.43', '@types/react@19.3.4'],
+  `${PROVIDER}@3.972.97`,
 ]
 const NEXT = 'node_modules/next/dist/bin/next'
 const recipe = filesOf('Next.js')
@@ -77,4 +79,8 @@ test('a standalone server warns of the store that the next build deletes, and of
   // The server must not find what it lacks in the project's own packages.
   rmSync(join(folder, 'node_modules'), { recursive: true })
   expect(await orderIn(outside)).toEqual({ orders: 2, warns: false })
+  // Only the bucket's thread imports this package, and Turbopack does not follow the imports of threads.
+  const installed = join(folder, '.next/standalone/node_modules/tetralog')
+  const program = `import('${PROVIDER}').then((it) => console.log(typeof it.defaultProvider))`
+  expect(await run(installed, process.execPath, '--eval', program)).toBe('function\n')
 })
