@@ -8,6 +8,7 @@ import { encodeRecord } from '../../src/log/state/records.js'
 import { formatOf, setFormat } from '../helpers/manifest.js'
 import { rejected } from '../helpers/refusals.js'
 import { embeddedContextOf, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { MemoryJournal } from './memory-journal.js'
 import { clusterOf, EVENT, nodeOf } from './nodes.js'
 
@@ -44,6 +45,8 @@ test.each([
   ['has fallen silent', () => ({ id: 'other', at: Date.now() - 2 * TIMEOUTS.report })],
   ['was killed in the same directory', () => ({})],
 ])('a node starts if the one of an earlier release %s', async (_, report) => {
+  // A report that is written now, and dated earlier, looks like a wrong clock.
+  allowWarnings('TETRALOG_CLOCK_OFF')
   const { journal, folder } = await afterOlderReport(report())
   const { store } = await nodeOf(journal, { folder })
   expect(await store.append(EVENT)).toMatchObject({ position: 1 })

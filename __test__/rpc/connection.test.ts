@@ -140,7 +140,7 @@ test('an aborted deletion whose answer is lost says that it may have taken effec
     { tokens: tokensFile() },
   )
   await client.append(PLACED)
-  passage.onBytes = (_, bytes) => bytes.includes('"forget"') && void passage.hold('down')
+  passage.onBytes = (_, bytes) => bytes.includes('"delete"') && void passage.hold('down')
   const stop = new AbortController()
   const failure = failureOf(client.delete(PLACED.entity, { signal: stop.signal }))
   await eventually(async () => expect(await server.store.exists(PLACED.entity)).toBe(false))

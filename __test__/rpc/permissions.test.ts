@@ -27,14 +27,14 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
-    catchUp cluster savedPlace unsettled wouldForget delete2DryRun refuseLostState awaitConsumer getConsumer listParked
+    catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
     readEncryptedRanges readUnpurged checkErasure`,
-  append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runModel beginModel saveModel touchModel
+  append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    commitConsumer createTimedConsumer settleDeferring bindVault declarePersonal encryptDropped addEncryptedRanges`,
-  admin: `inclusion forward forwardPull removeNode noteBackup forget delete2 unforget compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
+    bindVault declarePersonal encryptDropped addEncryptedRanges`,
+  admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>

@@ -34,7 +34,7 @@ async function olderServer(port = 0) {
       socket.send(encode(KIND.result, 0, { version: PROTOCOL - 1 }))
     }),
   )
-  atEnd(() => server.close())
+  atEnd(async () => server.close())
   await once(server, 'listening')
   return { received, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }
 }
@@ -52,7 +52,8 @@ test.each(OTHERS)('a server refuses a client of the protocol %i', async (version
 
 test('a client refuses an older server, and makes no call', async () => {
   const { url, received } = await olderServer()
-  const { message } = await rejected(() => Store.connect(url), 'ERR_FORMAT', { retryable: false })
+  const { message, retryable } = await rejected(() => Store.connect(url), 'ERR_FORMAT')
+  expect(retryable).toBe(false)
   expect(message).toContain(`${url}/: This process runs a newer release`)
   expect(message).toMatch(ADVICE)
   expect(received).toEqual(['hello'])
@@ -66,7 +67,7 @@ test('the calls of a running client fail at once if its server comes back with a
   await server.close()
   await expect.poll(() => client.connection).not.toBe('connected')
   const { received } = await olderServer(Number(new URL(server.url).port))
-  await rejected(() => client.append(PLACED), 'ERR_FORMAT', { written: false })
+  expect(await rejected(() => client.append(PLACED), 'ERR_FORMAT')).toMatchObject({ written: false })
   expect(new Set(received)).toEqual(new Set(['hello']))
 })
 
@@ -97,7 +98,7 @@ test.runIf(process.platform !== 'win32')('a sharing process refuses an older wri
     socket.write(encode(KIND.result, 0, { version: PROTOCOL - 1, proof: link.proof }))
     socket.resume()
   }).listen(link.socket)
-  atEnd(() => writer.close())
+  atEnd(async () => writer.close())
   await once(writer, 'listening')
   writeFileSync(join(folder, 'LINK'), JSON.stringify(link))
   const { message } = await rejected(() => Store.open(folder, { shared: true }), 'ERR_FORMAT')

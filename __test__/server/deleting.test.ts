@@ -1,17 +1,16 @@
 // Deletions through a server, and the record of who made them.
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
-import { DELETE_V2 } from '../../src/features/deletion/calls.js'
+import { DELETE } from '../../src/features/deletion/calls.js'
 import { uuidBytes } from '../../src/log/codec/uuid.js'
 import { streamSpec } from '../../src/log/read/spec.js'
-import { encodeRecord } from '../../src/log/state/records.js'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
-import { clusterOf, nodeOf } from '../cluster/nodes.js'
+import { nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
-import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { bearer, eventually, PLACED, served, TOKENS, tokensFile } from './servers.js'
+import { bearer, PLACED, served, TOKENS, tokensFile } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
 const ORDER = { ...PLACED, payload: { name: 'Ada', cents: 3 }, tags: ['ada', 'vip'] }
@@ -74,7 +73,7 @@ test('the server names the token, never a secret, whatever the client says', asy
     await call(`/events/${nth}`, { method: 'DELETE', headers: bearer(token) })
   const { writer, queue } = contextOf(await connect(url, TOKENS.admin), 'test')
   const remove = async (id: string) =>
-    writer.call(DELETE_V2, {
+    writer.call(DELETE, {
       spec: new Uint8Array(streamSpec('a', {}, undefined)),
       members: null,
       append: await queue.pack([], {}),
@@ -110,7 +109,7 @@ test('the command redacts a tag of one event, through the server of a shared sto
   expect(await authorsOf(store)).toEqual(['some name'])
 })
 
-test('nodes replicate a redacted tag and its author, unless one is older', async () => {
+test('nodes replicate a redacted tag and its author', async () => {
   const journal = new MemoryJournal()
   const [{ store }, { store: other }] = [await nodeOf(journal), await nodeOf(journal)]
   const client = await connect((await served({ store, tokens: tokensFile() })).url, TOKENS.admin)
@@ -118,11 +117,6 @@ test('nodes replicate a redacted tag and its author, unless one is older', async
   await client.redact('order:1', { tags: ['ada'] })
   await other.sync()
   expect([(await other.event(0))?.tags, await authorsOf(other)]).toEqual([['vip'], ['some name']])
-  const report = { run: 'r', host: 'h', item: 1, journal: 'j', at: Date.now(), format: 2 }
-  await contextOf(store, 'test').state.set('node', 'report/older', encodeRecord(report), -1)
-  await eventually(() => expect(clusterOf(store).members.reports.has('older')).toBe(true))
-  await rejected(() => client.redact('order:1', { tags: true }), 'ERR_FORMAT')
-  expect(await client.delete('order:1')).toMatchObject({ events: 1 })
 })
 
 test('a limited token gets the hidden version of its own entities only', async () => {

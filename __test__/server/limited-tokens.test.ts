@@ -109,10 +109,10 @@ const anything = expect.anything()
 
 const RPC_DENIED =
   `identify hasExpiredBy stats stateGet stateList explain verify recomputeRoot signHead proveEvent
-  cluster savedPlace unsettled wouldForget awaitConsumer getConsumer listParked treeHead consistency setValues saveState
-  deleteSnapshots runModel beginModel saveModel touchModel holdConsumer saveConsumer saveConsumers noteHandover inclusion
-  createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock commitConsumer createTimedConsumer settleDeferring
-  forward removeNode noteBackup forget delete2 delete2DryRun unforget compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
+  cluster savedPlace writerStats writerProblems deleteDryRun awaitConsumer getConsumer treeHead consistency setValues saveState
+  deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
+  createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock
+  forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
     /\s+/,

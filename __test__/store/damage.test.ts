@@ -212,7 +212,7 @@ test('a store of a newer format is refused, by repair too, and not a byte of it 
   const files = ['MANIFEST', SEGMENT, 'HEAD'].map((name) => join(path, name))
   const manifest = files[0] as string
   const bytes = readFileSync(manifest)
-  bytes[8] = 2
+  bytes[8] = 3
   bytes.writeUInt32LE(crc32(bytes.subarray(0, -4)), bytes.length - 4)
   writeFileSync(manifest, bytes)
   const before = files.map(state)

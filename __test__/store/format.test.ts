@@ -1,10 +1,5 @@
-// Releases up to 0.4.0 open only stores of format 1.
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { Store } from '../../index.js'
 import { formatOf, setFormat } from '../helpers/manifest.js'
-import { rejected } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 
 async function storeOfFormat(format: number): Promise<string> {
@@ -33,15 +28,4 @@ test('reading a store and backing it up leave a way back to its release', async 
   expect(await store.all().count()).toBe(3)
   await store.backup(backup)
   expect([formatOf(folder), formatOf(backup)]).toEqual([1, 1])
-})
-
-test('a store of a later format is refused, and left as it is', async () => {
-  const folder = await storeOfFormat(3)
-  const before = readFileSync(join(folder, 'MANIFEST'))
-  for (const options of [{}, { readOnly: true }]) {
-    const { message } = await rejected(() => Store.open(folder, options), 'ERR_FORMAT')
-    expect(message).toContain('open the store with a newer version')
-  }
-  await rejected(() => Store.repair(folder), 'ERR_FORMAT')
-  expect(readFileSync(join(folder, 'MANIFEST'))).toEqual(before)
 })

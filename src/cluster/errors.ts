@@ -120,10 +120,7 @@ export function newer(journal: Journal, item: number): JournalError {
 /** A node of an earlier release may be running. It is certain to have stopped if it reports no more for `quietMs`. */
 export function olderNode(journal: Journal, host: string, quietMs: number): Error {
   const message = `${nameOf(journal)} has a node on ${host} that runs an older release of Tetralog. Stop every node, and then start them all with the newer release. If that node has just been killed, try again in ${Math.ceil(quietMs / 1000)} seconds.`
-  return new CodedError(
-    { code: 'ERR_FORMAT', message },
-    { path: journal.label ?? '' },
-  )
+  return new CodedError({ code: 'ERR_FORMAT', message }, { path: journal.label ?? '' })
 }
 
 const MAC_FAULTS: Readonly<Record<MacFault, string>> = {

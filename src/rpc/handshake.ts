@@ -141,7 +141,9 @@ export function handshake(
       receive({ kind, value }) {
         if (kind === KIND.result) {
           const response = value as HandshakeResponse
-          if ('challenge' in response || response.version === PROTOCOL) {
+          // The first answer to a challenge has nothing else.
+          if ('challenge' in response) return resolve({ channel, peer: response as never })
+          if (response.version === PROTOCOL) {
             peer = { ...response, marks: new Set(response.marks) }
             return resolve({ channel, peer })
           }
