@@ -15,7 +15,7 @@ import {
 } from '../../src/log/read/spec.js'
 import { keyOfEntity } from '../../src/log/state/saved-states.js'
 import { deriveIds } from '../../src/native/binding.js'
-import { RETRY_HEADER } from '../../src/native/layouts.js'
+import { APPEND, RETRY_HEADER } from '../../src/native/layouts.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
 import { KIND } from '../../src/rpc/messages.js'
 import { READING_CALLS } from '../../src/rpc/reading-calls.js'
@@ -489,6 +489,17 @@ test('a repetition with more events does not show the versions of others', async
   await store.append(MINE)
   await whole.append(THEIRS)
   expect(await store.append([MINE, MINE])).toMatchObject({ position: 2, lastVersion: 0 })
+})
+
+test('a tenant cannot send a restriction of its own', async () => {
+  const whole = await memoryStore()
+  const { queue, writer } = contextOf(restricted(whole), 'test')
+  const submission = Buffer.from(await queue.pack([MINE], {}))
+  submission.writeUInt32LE(1, APPEND.restrictionLength)
+  await expect(async () => writer.call(APPEND_CALL, submission)).rejects.toThrow(
+    'has a restriction of its own',
+  )
+  expect(await whole.all().count()).toBe(0)
 })
 
 test("a read by clock cannot begin at another's event", async () => {

@@ -127,7 +127,7 @@ fn finish(
     let image = disk.visible();
     for (ending, feature) in [(".zst", 256), (".cold", 512)] {
         if has_file(&image, ending) && !is_marked(&image, feature) {
-            return Err(format!("the manifest lets earlier releases open {ending} files"));
+            return Err(format!("the manifest lacks the feature bit for {ending} files"));
         }
     }
     let offloads = workload.activity == Activity::Offloads;

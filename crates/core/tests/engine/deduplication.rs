@@ -51,6 +51,22 @@ fn an_append_that_comes_after_its_repetition_is_not_stored() {
     assert_eq!(store.head().unwrap(), Some(1));
 }
 
+#[test]
+fn a_refused_append_is_not_stored_but_gets_the_receipt_of_an_earlier_attempt() {
+    for flag in [append_flag::REFUSED, append_flag::WITHDRAWN] {
+        let store = Store::memory(small()).unwrap();
+        let refused = || {
+            let mut bytes = with_retry_header("a", 7, true);
+            bytes[layouts::append::FLAGS] |= flag;
+            store.append_packed(bytes)
+        };
+        assert_eq!(refused().unwrap_err().code(), "ERR_REFUSED");
+        assert_eq!(store.head().unwrap(), None);
+        let receipt = send(&store, "a", 7, false);
+        assert_eq!(refused().unwrap(), receipt);
+    }
+}
+
 #[derive(Debug)]
 struct Outcomes(Sender<Outcome>);
 

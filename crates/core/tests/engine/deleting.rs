@@ -359,7 +359,7 @@ fn a_repair_keeps_deletions_and_what_the_manifest_says_of_them() {
     std::fs::remove_file(&manifest).unwrap();
     tetralog_core::repair(root.path(), common::REPAIR, &Unobserved).unwrap();
     check_without_a(root.path(), small(), &[1, 3, 5, 7]);
-    assert_eq!(std::fs::read(&manifest).unwrap()[16], 1, "older versions refuse the store");
+    assert_eq!(std::fs::read(&manifest).unwrap()[16], 1, "the feature bit is set");
 }
 
 #[test]

@@ -169,13 +169,13 @@ fn a_store_of_a_newer_format_is_refused_untouched() {
     for (path, at) in [(root().join("MANIFEST"), 8), (segment(1), 8)] {
         let mut newer = files.clone();
         let bytes = newer.get_mut(&path).unwrap();
-        bytes[at] = 2;
+        bytes[at] = 3;
         let end = if path.ends_with("MANIFEST") { bytes.len() - 4 } else { 4092 };
         let crc = crc32fast::hash(&bytes[..end]);
         bytes[end..end + 4].copy_from_slice(&crc.to_le_bytes());
         let error = open(&newer).map(|_| ()).unwrap_err();
         assert_eq!(error.code(), "ERR_FORMAT");
-        assert!(error.to_string().contains("format 2"), "{error}");
+        assert!(error.to_string().contains("format 3"), "{error}");
     }
 }
 
