@@ -147,7 +147,7 @@ const reads: [string, (store: Loose) => unknown, RegExp][] = [
   ['a limit as text', (s) => s.all({ limit: '10' }), /must be a number, not '10': use 10/],
   ['a place as text', (s) => s.subscribe({}, { after: '3' }), /not '3': use 3/],
   ['a position as a bigint', (s) => s.event(10n), /use 10/],
-  ['a limit of null', (s) => s.all({ limit: null }), /null: leave it out, or pass undefined/],
+  ['a limit of null', (s) => s.all({ limit: null }), /null: leave it out/],
   ['an AbortController', (s) => s.all({ signal: new AbortController() }), /pass its signal/],
   [
     'tags as a list',

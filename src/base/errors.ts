@@ -22,6 +22,19 @@ import { parseJson } from './platform.js'
 
 export * from './coded-error.js'
 
+/**
+ * Returns an error's message with another name for its argument, for callers who know it by that name. Such a message
+ * begins with the field `argument`. Any other message is returned as it is.
+ */
+export function withArgumentNamed(
+  error: { readonly message: string; readonly argument?: string },
+  nameOf: (argument: string) => string,
+): string {
+  const { message, argument } = error
+  if (argument === undefined || !message.startsWith(argument)) return message
+  return nameOf(argument) + message.slice(argument.length)
+}
+
 /** A payload does not match the schema of its fact. `argument` is the path of the first issue. */
 export function payloadRefused(
   argument: string,
@@ -61,7 +74,7 @@ function limitAdvice(argument: string, actual: number): string {
   if (!argument.endsWith('.payload')) return ''
   return actual > PAYLOAD_MAX_BYTES
     ? ': no payload can have more than 48 MiB, so store it in parts, or elsewhere'
-    : ': open the store with a larger maxPayloadBytes (up to 48 MiB)'
+    : ': open the store with a larger maxPayloadBytes (up to 48 MiB), or serve it with --max-payload-bytes'
 }
 
 export function payloadDecode(

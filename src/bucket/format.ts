@@ -234,8 +234,8 @@ export function decodeIncrement(bytes: Buffer, where: string): Increment {
 export function damaged(where: string): Error {
   // Earlier points are found through later manifests, so a restore with `asOf` cannot skip a damaged manifest.
   const advice = where.startsWith('manifests/')
-    ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore with asOf then uses the previous one, and may lack the latest writes.'
-    : 'Restore an earlier point with asOf, or an earlier version of the object.'
+    ? 'Put back an earlier version of it. If it is the newest manifest, you can instead move it out of the prefix: a restore with asOf or --as-of then uses the previous one, and may lack the latest writes.'
+    : 'Restore an earlier point with asOf or --as-of, or put back an earlier version of the object.'
   return bucketError(
     'missing',
     `The object ${where} is damaged. ${advice} If the store's own directory is intact, open that instead.`,

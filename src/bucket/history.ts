@@ -160,7 +160,7 @@ export class BucketHistory {
     return { manifest, span, point: manifest.point }
   }
 
-  missing(key: string, advice = 'Restore an earlier point with asOf.'): Error {
+  missing(key: string, advice = 'Restore an earlier point with asOf or --as-of.'): Error {
     return bucketError(
       'missing',
       `The object ${this.where(key)} is missing. ${advice} Make sure that no lifecycle rule deletes or archives objects there.`,

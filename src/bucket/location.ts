@@ -47,7 +47,7 @@ const MAX_PREFIX_BYTES = 800
 /** A lease contains the prefix's URL, and must stay a small object even if every byte of the URL is escaped. */
 const MAX_URL_BYTES = 8192
 const SECRETS_ELSEWHERE =
-  'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass the option credentials'
+  'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a program, pass the option credentials'
 
 /** `argument` names the object that has `url` and `credentials`, such as 'options.bucket'. */
 export function checkLocation(

@@ -58,7 +58,7 @@ export async function awaitWholeHistory(
     if (!endsBefore(head, end)) return
     if (now() < until || (await history.newestKey()) !== newest?.key) continue
     const rest = head
-      ? ` To do without them, restore with asOf: the last point there is ${describe(head.point)}.`
+      ? ` To do without them, restore with asOf or --as-of: the last point there is ${describe(head.point)}.`
       : ''
     const message = `The newest objects of ${bucket.label} are missing: its store had uploaded up to position ${end.point.log.events - 1}. Try again if the bucket is still replicating, or open the store's own directory.${rest}`
     throw bucketError('missing', message)
@@ -164,7 +164,7 @@ export class Plan {
       )
     throw invalidArgument(
       'options.asOf',
-      `is before the oldest restore point of ${history.bucket.label}, which is ${describe(oldest.point)}. The history reaches back for historyMs, and not beyond the last purge`,
+      `is before the oldest restore point of ${history.bucket.label}, which is ${describe(oldest.point)}. The history reaches back for historyMs or --bucket-history, and not beyond the last purge`,
     )
   }
 
@@ -203,7 +203,7 @@ export class Plan {
       })
       if (increment === undefined && isAtPoint) break
       if (increment === undefined) {
-        const advice = `The last restore point before it is ${describe(reached.point)}: pass that time as asOf.`
+        const advice = `The last restore point before it is ${describe(reached.point)}: pass that time as asOf or --as-of.`
         throw history.missing(keyOf(number), advice)
       }
       const { point, ranges } = increment

@@ -92,10 +92,6 @@ const FLAGS = new Map(
   }),
 )
 
-/** Rewrites an error message of the library, so that it names the command's flags instead of the API's options. */
+/** Returns the message of an error about a bucket, with the command's flag for an invalid option. */
 export const withBucketFlags = (error: unknown): string =>
   withFlag(error, (argument) => FLAGS.get(argument))
-    .replace('leave out create: false', 'pass --create')
-    .replace('for historyMs', 'for --bucket-history')
-    .replace(', or pass the option credentials', '')
-    .replace(/\b(with|as) asOf\b/, '$1 --as-of')

@@ -6,6 +6,7 @@ import { checkedCredentials, isServerUrl, type TlsSettings } from '../rpc/addres
 import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { Store } from '../store.js'
 import { type Invocation, type Options, UsageError, variable } from './command.js'
+import { withFlag } from './flag-names.js'
 
 /** Options of all commands that take a URL for DIR. */
 export const SERVER = {
@@ -66,16 +67,9 @@ export async function serversOf(call: ServerCall): Promise<ServerArguments> {
   try {
     return { urls, ...checkedCredentials({ token, ...pems }, 'options') }
   } catch (error) {
-    throw new UsageError(withTlsFlags((error as Error).message))
+    throw new UsageError(withFlag(error, (argument) => argument.replace('options.', '--')))
   }
 }
-
-/** Rewrites an error message about TLS, so that it names the command's flags instead of the API's options. */
-export const withTlsFlags = (message: string): string =>
-  message
-    .replace('the options cert and key', '--cert FILE and --key FILE')
-    .replace(/options\.(ca|cert|key)\b/g, '--$1')
-    .replace(': read its file first', '')
 
 export async function connect(call: ServerCall): Promise<Store> {
   const { urls, ...credentials } = await serversOf(call)
@@ -117,7 +111,7 @@ async function pemIn(file: string, option: keyof TlsSettings): Promise<string> {
 /** Returns the message for an error of a connection, with advice that names the command's flags. */
 export function explainServerError(call: ServerCall, error: TetralogError): string {
   const url = call.args[0] as string
-  if (isAboutCertificate(error)) return withTlsFlags(error.message)
+  if (isAboutCertificate(error)) return error.message
   if (error.code === 'ERR_FORBIDDEN') {
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`

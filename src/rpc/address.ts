@@ -67,6 +67,10 @@ function pemOf(given: unknown, argument: string): string | undefined {
   return text.includes('-----BEGIN') ? text : undefined
 }
 
+/** A value that is not PEM at all is usually the path of a file. */
+const adviceFor = (pem: string | undefined, given: unknown): string =>
+  pem === undefined ? `: read its file first${encodingAdvice(given)}` : ''
+
 /** Validates certificates and converts them to PEM, because Node.js silently ignores any other format. */
 function checkedCertificates(given: unknown, argument: string): string | undefined {
   if (given === undefined) return undefined
@@ -77,7 +81,7 @@ function checkedCertificates(given: unknown, argument: string): string | undefin
   } catch {
     throw invalidArgument(
       argument,
-      `must be a certificate, as text in PEM or as bytes in PEM or DER: read its file first${encodingAdvice(given)}`,
+      `must be a certificate, as text in PEM or as bytes in PEM or DER${adviceFor(pem, given)}`,
     )
   }
 }
@@ -85,20 +89,21 @@ function checkedCertificates(given: unknown, argument: string): string | undefin
 /** Validates a private key against its certificate. No message quotes the key. */
 function checkedKey(given: unknown, cert: string, options: string): string {
   const { createPrivateKey, X509Certificate } = getBuiltinModule('node:crypto')
-  const key = pemOf(given, `${options}.key`) ?? ''
+  const pem = pemOf(given, `${options}.key`)
+  const key = pem ?? ''
   let isOwn: boolean
   try {
     isOwn = new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase: '' }))
   } catch {
     throw invalidArgument(
       `${options}.key`,
-      `must be a private key in PEM, without a password: read its file first${encodingAdvice(given)}`,
+      `must be a private key in PEM, without a password${adviceFor(pem, given)}`,
     )
   }
   if (!isOwn) {
     throw invalidArgument(
       `${options}.key`,
-      `does not belong to the first certificate in ${options}.cert`,
+      'does not belong to the first certificate that was passed with it',
     )
   }
   try {

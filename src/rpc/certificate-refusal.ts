@@ -32,7 +32,9 @@ export function certificateRefusal(
   const alert = ALERT.exec(message)?.[1]
   if (alert !== undefined) {
     return cert === undefined
-      ? final('requires a client certificate: pass one with the options cert and key')
+      ? final(
+          'requires a client certificate: pass one with the options cert and key, or with --cert FILE and --key FILE',
+        )
       : final(`refuses the client certificate (${alert}): ${advice}`)
   }
   const hasHungUp = (code === 'ECONNRESET' || code === 'EPIPE') && (socket as TLSSocket)?.authorized

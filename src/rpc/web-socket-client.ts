@@ -54,7 +54,9 @@ export function transportOpener({ ca, cert, key }: TlsSettings): OpenTransport {
       })
       socket.on('error', (error: NodeJS.ErrnoException) => {
         const { message, code = '' } = error
-        const advice = UNTRUSTED.test(code) ? ' (pass a certificate to trust in options.ca)' : ''
+        const advice = UNTRUSTED.test(code)
+          ? ' (pass a certificate to trust in options.ca, or with --ca FILE)'
+          : ''
         const reason = code === 'EPROTO' ? NO_TLS : `${message || code}${advice}`
         const refusal = certificateRefusal(url.href, error, raw, cert)
         reject(fromData(refusal ?? unreachable(url.href, signal.aborted ? SILENT : reason)))

@@ -2,7 +2,7 @@
 import process from 'node:process'
 import { pathToFileURL } from 'node:url'
 import { describe, framesOf, messageOf } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
+import { invalidArgument, withArgumentNamed } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
 import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
@@ -65,7 +65,8 @@ export async function loadSchemas(
       personal: new Map([...declared, ...(ofStore ?? [])]),
     })
   } catch (error) {
-    throw refused(`whose export ${messageOf(error).replace('options.schemas', 'default')}`)
+    const exportOf = (argument: string): string => argument.replace('options.schemas', 'default')
+    throw refused(`whose export ${withArgumentNamed(error as Error, exportOf)}`)
   }
   const facts = Object.keys(byFact)
   if (facts.length === 0) throw refused(`which exports no schema: ${example}`)

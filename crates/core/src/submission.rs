@@ -276,7 +276,7 @@ impl<'a> Append<'a> {
             if !seen.insert((event.entity, event.id)) {
                 return Err(Error::invalid(
                     Argument::Event { index, field: EventField::Id },
-                    "occurs twice in this append for the same entity",
+                    "occurs twice in this append for the same stream",
                 ));
             }
         }

@@ -47,7 +47,7 @@ export function readFields<K extends string>(
     for (const key of known) {
       const field = (value as Fields<K>)[key]
       if (field === null) {
-        throw invalidArgument(`${argument}.${key}`, 'is null: leave it out, or pass undefined')
+        throw invalidArgument(`${argument}.${key}`, 'is null: leave it out')
       }
       if (field !== undefined) fields[key] = field
     }

@@ -7,7 +7,7 @@ import { savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { isJournalUrl } from '../journals.js'
 import { KEYS, readKeys } from '../keys.js'
-import { SERVER, serversOf, withTlsFlags } from '../servers.js'
+import { SERVER, serversOf } from '../servers.js'
 import { withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
@@ -70,7 +70,7 @@ it.`,
     }
     const explain = (error: unknown): never => {
       const { message, code = '', syscall } = error as NodeJS.ErrnoException
-      if (error instanceof CopyError) throw new Error(withTlsFlags(message))
+      if (error instanceof CopyError) throw new Error(message)
       if (hasCode(error, 'ERR_LOCKED'))
         throw new Error(`another clone into ${directory} is under way: wait for it`)
       if (syscall === undefined) throw error

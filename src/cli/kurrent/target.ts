@@ -282,7 +282,7 @@ export class Target {
         throw new Error(
           `the store refuses the placeholder for revision ${copy.revision} of the stream ${quoted(copy.stream)} (${error.message}): import into its directory, or give the server a schema for '${GAP.fact}' that takes no payload`,
         )
-      const problem = inKurrentTerms(error.message, () => 'the event')
+      const problem = inKurrentTerms(error, () => 'the event')
       this.#refuse(copy, problem.replace(/^T/, 't'))
       copy.event = placeholder(copy.event, copy.revision)
       this.#hasPlaceholders = true

@@ -1,6 +1,6 @@
 // Appends the events of an import in batches, one at a time. The next batch is prepared while the store writes.
 
-import { fromNative, TetralogError } from '../../base/errors.js'
+import { fromNative, TetralogError, withArgumentNamed } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { ExportedPayload } from '../../log/append/payload-schemas.js'
@@ -222,8 +222,8 @@ export class Importer {
     if (item === undefined || (start === '' && items.length > 1)) return error
     await this.#append(items.slice(0, Number(index)))
     const name = item.incoming.names?.[member] ?? member
-    const problem = error.message.slice(start.length).replace(/\.$/, '')
-    return item.origin.locate(new InputError(`${name}${problem}`.trimStart(), name))
+    const problem = withArgumentNamed(error, (argument) => name + argument.slice(start.length))
+    return item.origin.locate(new InputError(problem.replace(/\.$/, '').trimStart(), name))
   }
 }
 

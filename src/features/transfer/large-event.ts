@@ -1,5 +1,5 @@
 // Measures a large event of an import before it is parsed, because parsed JSON can take thirty times the memory of its text.
-import { limitExceeded, PAYLOAD_MAX_BYTES } from '../../base/errors.js'
+import { limitExceeded, PAYLOAD_MAX_BYTES, withArgumentNamed } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { BACKSLASH } from '../../log/codec/json-members.js'
 import { UNPARSED } from './content-id.js'
@@ -85,7 +85,6 @@ function unescapedLength(text: Buffer): number {
 
 /** Words the error as an append would for `field`. */
 function tooLarge(name: string, field: string, limit: number, actual: number): InputError {
-  const argument = `event.${field}`
-  const { message } = limitExceeded(argument, 'bytes', limit, actual)
-  return new InputError(name + message.slice(argument.length).replace(/\.$/, ''), name)
+  const error = limitExceeded(`event.${field}`, 'bytes', limit, actual)
+  return new InputError(withArgumentNamed(error, () => name).replace(/\.$/, ''), name)
 }

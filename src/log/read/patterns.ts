@@ -1,6 +1,6 @@
 // Matches names against patterns. The engine does the matching, so that patterns mean the same everywhere.
 
-import { fromNative, invalidArgument, type TetralogError } from '../../base/errors.js'
+import { fromNative, invalidArgument, withArgumentNamed } from '../../base/errors.js'
 import { matchesName } from '../../native/binding.js'
 import type { Pattern } from '../../types/index.js'
 import type { CheckedFilter } from './checked-filter.js'
@@ -35,8 +35,7 @@ export function refuseInvalidGlob(glob: string, argument: string): void {
   try {
     admits({ entity: [{ glob }] }, 'entity', '')
   } catch (error) {
-    const { message, argument: ofEngine } = error as TetralogError<'ERR_INVALID_ARGUMENT'>
-    throw invalidArgument(argument, message.slice(ofEngine.length + 1))
+    throw invalidArgument(argument, withArgumentNamed(error as Error, () => '').trimStart())
   }
 }
 

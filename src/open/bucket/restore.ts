@@ -118,7 +118,7 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
     // Check before writing anything here, because another process may be about to create the store.
     if (!(await job.worker.link.call('hasBackup', options.create))) {
       if (options.create) return abandon(directory)
-      const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. To make a new store, leave out create: false.`
+      const message = `${directory} has no store, and ${bucket.location.label} has no backup. Check the path and the prefix. To make a new store, leave out create: false, or pass --create to the command.`
       throw fromData({ code: 'ERR_FORMAT', message, path: directory })
     }
     if (bucket.isCommand && (await job.worker.link.call('hasColdSegments', undefined))) {
@@ -234,7 +234,7 @@ export class RestoreJob {
           this.#report({ events, share: DOWNLOAD_SHARE + share * (1 - DOWNLOAD_SHARE) }),
       })
       if (!ok) {
-        const message = `The backup in ${this.#label} is damaged: ${damage[0]?.reason}. Restore an earlier point with asOf.`
+        const message = `The backup in ${this.#label} is damaged: ${damage[0]?.reason}. Restore an earlier point with asOf or --as-of.`
         throw bucketError('missing', message)
       }
       await check?.(copy)

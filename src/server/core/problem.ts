@@ -1,7 +1,7 @@
 // Converts errors into HTTP responses with problem details (RFC 9457).
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
-import { type ErrorCode, TetralogError } from '../../base/errors.js'
+import { type ErrorCode, TetralogError, withArgumentNamed } from '../../base/errors.js'
 import { setTimeout, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 
@@ -77,8 +77,8 @@ export function tooMany(what: string, limit: number): HttpError {
   return new HttpError(503, 'ERR_OVERLOADED', detail, { limit })
 }
 
-/** Parts of the store's messages that apply only to JavaScript callers. */
-const IN_JAVASCRIPT = /, or pass undefined|(?<=together with )options\./g
+/** HTTP callers pass no options object. They use parameters and body members of the same names. */
+const httpNameOf = (argument: string): string => argument.replace(/^(?:options|filter|index)\./, '')
 
 export function httpErrorOf(error: unknown, method: string): HttpError {
   if (error instanceof HttpError) return error
@@ -90,16 +90,10 @@ export function httpErrorOf(error: unknown, method: string): HttpError {
     })
   }
   const { code, path: _, ...fields } = error as TetralogError & { path?: string }
-  // HTTP callers pass no options object. They use parameters and body members of the same names.
-  const plain = (text: string): string =>
-    text
-      .replace(/^(?:options|filter|index)\./, '')
-      .replace(IN_JAVASCRIPT, '')
-      .replaceAll('a plain object', 'an object')
   const status = code === 'ERR_LIMIT_EXCEEDED' && method !== 'POST' ? 400 : (STATUS[code] ?? 500)
-  return new HttpError(status, code, plain(error.message), {
+  return new HttpError(status, code, withArgumentNamed(error, httpNameOf), {
     ...fields,
-    ...('argument' in error && { argument: clipped(plain(error.argument)) }),
+    ...('argument' in error && { argument: clipped(httpNameOf(error.argument)) }),
     retryable: error.retryable || code === 'ERR_CLOSED',
   })
 }

@@ -1,6 +1,6 @@
 // Errors in the form that KurrentDB's clients recognise. The Node.js clients look at the trailers, and the Python client at the
 // wording of the message, so take care when you reword one.
-import { TetralogError } from '../../base/errors.js'
+import { TetralogError, withArgumentNamed } from '../../base/errors.js'
 import { NotUtf8 } from '../grpc/protobuf.js'
 import { escaped, GrpcError, grpcErrorOf } from '../grpc/status.js'
 
@@ -39,24 +39,19 @@ const FIELDS: Readonly<Record<string, string>> = {
   contentType: 'content type',
 }
 
-/** Rewrites a message of the store about an append for people who know neither its field names nor its functions. */
+/** Returns the message of an error about an append, for people who do not know the store's names of fields. */
 export function inKurrentTerms(
-  message: string,
+  error: TetralogError,
   nameOf = (index: number): string => `event ${index + 1} of the append`,
 ): string {
-  return message
-    .replace(/^events\[(\d+)\](?:\.(\w+)\.?(\S*))?/, (_, index, field?: string, path?: string) => {
-      const event = nameOf(Number(index))
-      if (field === undefined) return `The content of ${event}`
-      return `${path ? `The member '${path}' in the` : 'The'} ${FIELDS[field] ?? field} of ${event}`
-    })
-    .replace(/^events? /, 'The append ')
-    .replace(/: uuidFrom\(\).*/, '.')
-    .replace('for the same entity', 'for the same stream')
-    .replace(
-      'open the store with a larger maxPayloadBytes',
-      "raise the server's --max-payload-bytes",
-    )
+  return withArgumentNamed(error, (argument) => {
+    if (argument === 'events' || argument === 'event') return 'The append'
+    const [, index, field, path] = /^events\[(\d+)\](?:\.(\w+)\.?(.*))?$/s.exec(argument) ?? []
+    if (index === undefined) return argument
+    const event = nameOf(Number(index))
+    if (field === undefined) return `The content of ${event}`
+    return `${path ? `The member '${path}' in the` : 'The'} ${FIELDS[field] ?? field} of ${event}`
+  })
 }
 
 export function kurrentErrorOf(error: unknown): GrpcError {
@@ -68,7 +63,7 @@ export function kurrentErrorOf(error: unknown): GrpcError {
   if (error.code === 'ERR_DISK_FULL')
     return new GrpcError('UNAVAILABLE', usual.message, usual.details)
   if (error.code !== 'ERR_LIMIT_EXCEEDED' && error.code !== 'ERR_INVALID_ARGUMENT') return usual
-  const message = inKurrentTerms(error.message)
+  const message = inKurrentTerms(error)
   const size = /^events?(?:\[(\d+)\])?(?:\.payload|\.metadata)?$/.exec(error.argument)
   if (error.code !== 'ERR_LIMIT_EXCEEDED' || size === null)
     return new GrpcError(usual.status, message, usual.details)
