@@ -93,6 +93,20 @@ test('a projection of few events saves its state too, when it or the store is cl
   expect(applied).toBe(0)
 })
 
+test('the state of a stopped projection outlives the purge of another event', async () => {
+  const often = { ...count, snapshotEvery: 1 }
+  const project = () => store.project(often, [{ fact: 'f1' }]).upTo()
+  await store.append({ entity: 'c', fact: 'other' })
+  expect(await project()).toEqual({ events: 2 })
+  await reopen()
+  await store.delete('c')
+  await store.compact()
+  await store.compact()
+  await reopen()
+  expect(await project()).toEqual({ events: 2 })
+  expect(applied).toBe(0)
+})
+
 test('a state over a query outlives deletions of other events, and their compaction', async () => {
   const facts = [{ fact: 'f1' }]
   const often = { ...count, snapshotEvery: 1 }

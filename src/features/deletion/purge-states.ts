@@ -104,11 +104,11 @@ export async function removeOutdatedStates(
       if (await state.replace('snapshot', name, value, undefined))
         return removeParts(state, name as StateKey, head.parts)
     } else {
-      const { deletionEpoch = 0 } = head
-      const epoch = entity === undefined ? Math.max(deletionEpoch, deletionEpoch) : deletionEpoch
+      const savedEpoch = head.deletionEpoch ?? 0
+      const epoch = entity === undefined ? Math.max(savedEpoch, deletionEpoch) : savedEpoch
       // A state of an earlier release gets a portable head, so that any runtime can check whether it is outdated.
       const needsHead = !hasPortableHead(value) && mayAddHead(name)
-      if (dryRun || (epoch === deletionEpoch && !needsHead)) return
+      if (dryRun || (epoch === savedEpoch && !needsHead)) return
       if (await state.replace('snapshot', name, value, renewedState(value, head, epoch))) return
     }
     // The value changed. A concurrent compaction may have renewed it to an earlier epoch, so examine it again.
