@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { Store } from '../../index.js'
 import { statesLostWith } from '../../src/features/encryption/lost-states.js'
+import { readBucketRecord, writeBucketRecord } from '../../src/log/bucket-record.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -146,4 +147,14 @@ describe('of 0.3.0', () => {
       await Store.restore(bucketOf(fixture), temporaryFolder(), { asOf: position }),
     ).toMatchObject({ position })
   })
+})
+
+test('the former directory of a store is brought up to date, although opening it raises its format', async () => {
+  allowWarnings('TETRALOG_BUCKET')
+  const fixture = new Fixture('0.4.0', 'handed-over')
+  const [former, bucket] = [fixture.path('former'), bucketOf(fixture)]
+  // The directory remembers where its bucket was when the fixture was written.
+  await writeBucketRecord(former, { ...(await readBucketRecord(former)), ...bucket })
+  const store = await openStore(former, { bucket })
+  expect([await store.head(), await store.meta.get('head')]).toEqual([1, 1])
 })

@@ -1,11 +1,13 @@
 // Encodes and validates manifests and increments, as docs/format.md specifies them. Everything from a bucket is
 // untrusted, because its names become paths and its lengths become file sizes.
 import { createHash } from 'node:crypto'
+import { crc32 } from 'node:zlib'
 import { type GenericSchema, is } from 'valibot'
 import { isRecord } from '../base/describe.js'
 import { fromData } from '../base/error-data.js'
 import { bucketError } from '../base/errors.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
+import { STORE_FORMAT } from '../native/layouts.js'
 import { INCREMENT_HEADER, MANIFEST, RESTORED_POINT, SETTINGS } from './schemas.js'
 
 /** The format that is written. All earlier ones are read too. */
@@ -156,10 +158,24 @@ export const objectsOf = ({ files }: Pick<Manifest, 'files'>): StoredRange[] =>
     objects.concat(index, cold, values),
   )
 
+/** A manifest as it would be in format 1. Buckets keep digests, and an upgrade of a directory must not change its own. */
+function inFirstFormat(manifest: string): string {
+  const bytes = Buffer.from(manifest, 'hex')
+  if (bytes.length < STORE_FORMAT.at + 8) return manifest
+  bytes.writeUInt32LE(1, STORE_FORMAT.at)
+  bytes.writeUInt32LE(crc32(bytes.subarray(0, -4)), bytes.length - 4)
+  return bytes.toString('hex')
+}
+
 /** Identifies all that a store holds at a restore point: its events, deletions and values, and their form on disk. */
 export function digestOf({ store, log, link, tombstones, tombstone, lost, state }: Point): string {
-  const ofLog = [store, log.events, log.manifest, link, tombstones, tombstone, lost]
-  const ofState = [state?.events, state?.manifest, state?.current, state?.link]
+  const ofLog = [store, log.events, inFirstFormat(log.manifest), link, tombstones, tombstone, lost]
+  const ofState = [
+    state?.events,
+    state && inFirstFormat(state.manifest),
+    state?.current,
+    state?.link,
+  ]
   return createHash('sha256')
     .update([...ofLog, ...ofState].join())
     .digest('hex')

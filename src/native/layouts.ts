@@ -80,6 +80,8 @@ export const RESTRICTION_HAS = {
 
 /** The formats of a store, as its manifest numbers them. */
 export const STORE_FORMAT = {
+  /** The offset of the number in the manifest. It is a u32. */
+  at: 8,
   /** The one that the engine writes. */
   newest: 2,
 } as const

@@ -1,7 +1,7 @@
 // Opens a store as a cluster node. It also starts a new journal from a store, and turns a node back into an ordinary
 // store.
 
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { open as openFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
@@ -56,9 +56,10 @@ function hasNoStore(path: string): boolean {
 /** Whether opening the store for writing will upgrade its format. The engine reports a manifest that is unreadable. */
 async function hasEarlierFormat(path: string): Promise<boolean> {
   const file = await openFile(join(path, 'MANIFEST')).catch(() => undefined)
-  const start = await file?.read(Buffer.alloc(12)).catch(() => undefined)
+  const { at, newest } = STORE_FORMAT
+  const start = await file?.read(Buffer.alloc(4), 0, 4, at).catch(() => undefined)
   await file?.close()
-  return start?.bytesRead === 12 && start.buffer.readUInt32LE(8) < STORE_FORMAT.newest
+  return start?.bytesRead === 4 && start.buffer.readUInt32LE() < newest
 }
 
 /**
@@ -82,7 +83,9 @@ export async function openNodeEngine(
   if (isFirstStart) signal?.addEventListener('abort', abort)
   try {
     if (isFirstStart) {
-      const ownId = existsSync(join(path, NODE_FILE)) ? await nodeIdOf(path) : undefined
+      // The store is not locked yet, and `nodeIdOf()` would write to a missing or empty file.
+      const hasId = (statSync(join(path, NODE_FILE), { throwIfNoEntry: false })?.size ?? 0) > 0
+      const ownId = hasId ? await nodeIdOf(path) : undefined
       await retryWhileUnavailable(timeoutMs, signal, () => refuseOlderNodes(keyed, ownId))
     }
     const origin = isNew

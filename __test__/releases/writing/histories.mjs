@@ -129,6 +129,18 @@ async function purgedBucket(folder, release) {
   )
 }
 
+/** The store has run in the folder `former`, and then in another one, which has continued its bucket. */
+async function handedOver(folder, release) {
+  for (const path of [join(folder, 'former'), release.scratch])
+    await withStore(
+      () => release.Store.open(path, { bucket: bucketIn(folder) }),
+      async (store) => {
+        await store.append(times(1, 'item'))
+        await store.meta.set('head', await store.head())
+      },
+    )
+}
+
 /** The programs of ../runtimes.mjs have saved states on Node.js and on Bun, which must be on the PATH. */
 async function runtimes(folder, release) {
   for (const runtime of ['node', 'bun']) {
@@ -176,6 +188,7 @@ async function latePlaintext(folder, release) {
 /** Each fixture with the one release whose behaviour it records. */
 export const HISTORIES = [
   [owned, '0.4.0'],
+  [handedOver, '0.4.0'],
   [expiredSecrets, '0.1.0-c4ead1f1'],
   [removedRule, '0.1.0-c4ead1f1'],
   [leftFilters, '0.1.0-c4ead1f1'],

@@ -95,6 +95,8 @@ layouts! {
     }
     /// The formats of a store, as its manifest numbers them.
     store_format: u32 {
+        /// The offset of the number in the manifest. It is a u32.
+        AT = 8,
         /// The one that the engine writes.
         NEWEST = 2,
     }
