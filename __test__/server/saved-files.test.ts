@@ -183,6 +183,8 @@ describe('an HTTP body', () => {
       (text: string) => Buffer.from(text, 'utf16le').swap16(),
     ],
     ['the charset Windows-1252', '; charset="windows-1252"', western],
+    ['UTF-8 that is labelled ISO-8859-1', '; charset=ISO-8859-1', Buffer.from],
+    ['UTF-8 with an unknown label', '; charset=utf8mb4', Buffer.from],
   ])('with %s is read', async (_, charset, save) => {
     const { post, store } = await poster()
     const cloudEvent = '{"specversion":"1.0","id":"1","source":"s","type":"f","subject":"é€"}'

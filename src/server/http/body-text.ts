@@ -1,4 +1,4 @@
-// Reads the body of a request as text in UTF-8, whichever encoding its byte-order mark or its charset states.
+// Reads the body of a request as text in UTF-8. Other bytes are converted if a byte-order mark or a charset states their encoding.
 import { isUtf8 } from 'node:buffer'
 import type { TextDecoder } from 'node:util'
 import { decoderFor, markedEncodingOf } from '../../base/decoding.js'
@@ -15,9 +15,11 @@ const CHARSET = /;\s*charset="?([^\s";]+)/i
 export async function readText(exchange: HttpExchange, limit?: number): Promise<Buffer> {
   const body = await exchange.body(limit)
   const charset = CHARSET.exec(exchange.headers['content-type'] ?? '')?.[1]?.toLowerCase()
-  if (markedEncodingOf(body) === undefined && (charset === undefined || charset === 'utf-8')) {
+  if (markedEncodingOf(body) === undefined && !charset?.startsWith('utf-16')) {
+    // JSON is UTF-8 whatever its label says (RFC 8259, section 11), and some clients label all bodies as ISO-8859-1.
     if (isUtf8(body)) return body
-    throw invalidArgument('body', 'must be text in UTF-8, unless Content-Type states its charset')
+    if (charset === undefined || charset === 'utf-8')
+      throw invalidArgument('body', 'must be text in UTF-8, unless Content-Type states its charset')
   }
   const parts: Buffer[] = []
   let length = 0
