@@ -512,3 +512,20 @@ test.each([undefined, 5, '', '.', '..'])('the consumer name %j is refused', asyn
   ) => Promise<unknown>)[])
     await rejected(() => call(name as never), 'ERR_INVALID_ARGUMENT', { argument: 'name' })
 })
+
+test.each([
+  [true, 4],
+  [undefined, 2],
+])('with isTokenExpired %s, a token function is asked %i times', async (isTokenExpired, times) => {
+  let requests = 0
+  const url = await mock((_, response) => {
+    const problem = { status: 401, code: 'ERR_FORBIDDEN', detail: 'It has expired.' }
+    response.writeHead(401, { 'content-type': 'application/problem+json' })
+    response.end(JSON.stringify({ ...problem, ...(++requests < 4 && { isTokenExpired }) }))
+  })
+  const client = connect(url, { token: () => `token-${requests}` })
+  await expect(client.append({ entity: 'a', fact: 'f' })).rejects.toMatchObject({
+    code: 'ERR_FORBIDDEN',
+  })
+  expect(requests).toBe(times)
+})

@@ -150,7 +150,7 @@ export class HttpTransport {
         const mayRenew =
           isRefused &&
           token.isRenewable &&
-          (refusals++ === 0 || isEndless || /expired/.test(problem.detail))
+          (refusals++ === 0 || isEndless || problem.isTokenExpired === true)
         const leftMs =
           isEndless && isTransient ? Infinity : since + this.#timeoutMs + waitMs - Date.now()
         if (!(isTransient || mayRenew) || leftMs <= 0 || (request.isOnce && written)) {
