@@ -1,9 +1,8 @@
 // Loads optional peer dependencies. package.json accepts every version of them, because npm would otherwise refuse to
 // install Tetralog beside another one, even for a program that never uses it. So the versions are checked here.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { requireInstalled } from './installed.js'
-import { parseJson } from './platform.js'
 
 /** The oldest supported version of each package. Later ones are supported if they have the same major version. */
 type OldestVersions = Readonly<Record<string, `${number}.${number}.${number}`>>
@@ -18,9 +17,11 @@ function isSupported(version: string, oldest: string): boolean {
 
 /** Returns undefined if the package is not installed, as in a bundle that contains it. */
 function installedVersion(name: string): string | undefined {
+  let load: NodeJS.Require
   let path: string
   try {
-    path = requireInstalled(name, 'is missing').resolve(name)
+    load = requireInstalled(name, 'is missing')
+    path = load.resolve(name)
   } catch {
     return undefined
   }
@@ -28,7 +29,7 @@ function installedVersion(name: string): string | undefined {
   for (; path !== dirname(path); path = dirname(path)) {
     const file = join(dirname(path), 'package.json')
     if (!existsSync(file)) continue
-    const manifest = parseJson(readFileSync(file, 'utf8')) as { name?: string; version?: string }
+    const manifest = load(file) as { name?: string; version?: string }
     if (manifest.name === name) return manifest.version
   }
   return undefined
