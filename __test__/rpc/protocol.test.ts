@@ -67,7 +67,9 @@ test('the calls of a running client fail at once if its server comes back with a
   await server.close()
   await expect.poll(() => client.connection).not.toBe('connected')
   const { received } = await olderServer(Number(new URL(server.url).port))
-  expect(await rejected(() => client.append(PLACED), 'ERR_FORMAT')).toMatchObject({ written: false })
+  expect(await rejected(() => client.append(PLACED), 'ERR_FORMAT')).toMatchObject({
+    written: false,
+  })
   expect(new Set(received)).toEqual(new Set(['hello']))
 })
 

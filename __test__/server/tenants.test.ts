@@ -151,7 +151,7 @@ describe('idempotency keys', () => {
     expect([receipt?.position, await store.head()]).toEqual([7, 7])
   })
 
-  test('in a usual spelling get the ids by which an earlier release finds them', async () => {
+  test('in a usual spelling get the ids that earlier releases stored', async () => {
     const old = await openStore(storeOfFixture('limited-keys-1'))
     const { pay, store } = await serverOf()
     for (const nth of [0, 1, 3, 5]) {

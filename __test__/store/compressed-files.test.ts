@@ -116,7 +116,9 @@ test('a zstd file that is cut or damaged is refused', async () => {
   const wrongSum = Buffer.from(packed).fill(0, packed.length - 4)
   for (const bytes of [...cut, wrongSum, Buffer.concat([packed, Buffer.from('and more')])]) {
     const { message } = await rejected(() => store.import([bytes]), 'ERR_IMPORT')
-    expect(message).toContain('the compressed data is damaged, or ends too early')
+    expect(message).toContain(
+      'the compressed data is damaged, ends too early or has other bytes after it',
+    )
   }
 })
 

@@ -64,7 +64,7 @@ function mainFiles() {
 /** @param {string} gitHead */
 export function stagePackages(gitHead) {
   rmSync(staged, { recursive: true, force: true })
-  const { scripts, devDependencies, files, napi, ...manifest } = manifestIn('.')
+  const { scripts, devDependencies, overrides, files, napi, ...manifest } = manifestIn('.')
   manifest.gitHead = gitHead
   // npm requires each package to name the repository of the workflow that publishes it.
   const { GITHUB_SERVER_URL: server, GITHUB_REPOSITORY: repository } = process.env

@@ -681,7 +681,7 @@ export interface NativeStore {
    */
   snapshotNow(name: string, out: Uint8Array): number
   /** Returns the position that a value depends on, or -1. */
-  stateRestsOn(kind: string, name: string): Promise<number>
+  stateDependsOn(kind: string, name: string): Promise<number>
   /**
    * Sets values atomically. An undefined value removes the entry. `dependsOn` holds the position that each
    * value depends on, or -1.

@@ -103,7 +103,7 @@ function checkedKey(given: unknown, cert: string, options: string): string {
   if (!isOwn) {
     throw invalidArgument(
       `${options}.key`,
-      'does not belong to the first certificate that was passed with it',
+      'does not belong to the first certificate in cert or --cert',
     )
   }
   try {

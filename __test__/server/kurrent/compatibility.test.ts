@@ -191,7 +191,7 @@ test("a refused append is explained in KurrentDB's terms", async () => {
     .append([{ entity: 'a', fact: 'placed', payload: {} as never }])
     .catch((e) => e)
   await store.close()
-  expect(inKurrentTerms(error.message)).toMatch(
+  expect(inKurrentTerms(error)).toMatch(
     /^The member 'total' in the data of event 1 of the append does not fit the schema/,
   )
 })

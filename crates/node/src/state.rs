@@ -114,7 +114,7 @@ impl NativeStore {
 
     /// Returns the position that a value depends on, or -1.
     #[napi(catch_unwind)]
-    pub fn state_rests_on(&self, kind: String, name: String) -> AsyncWork<Option<u64>, f64> {
+    pub fn state_depends_on(&self, kind: String, name: String) -> AsyncWork<Option<u64>, f64> {
         let store = self.engine();
         let find = move || store?.state().newest_event_of(kind_of(&kind)?, &name);
         Work::start(find, |position| position.map_or(-1.0, |position| position as f64))

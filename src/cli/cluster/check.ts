@@ -30,10 +30,7 @@ const MAX_EMPTY_READS = 20
 const [DELETION_EPOCH_AT, LAST_LINK_AT, STRINGS_AT] = [8, 56, 64]
 const ID_BYTES = 16
 
-/**
- * How far a log has come. `events` includes hidden events. `tombstones` counts deletions and retention runs, under the name that the
- * journal stores it with.
- */
+/** How far a log has come. `events` includes hidden events. `tombstones` counts deletions and retention runs. */
 export interface LogExtent {
   readonly events: number
   readonly tombstones: number

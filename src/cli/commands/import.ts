@@ -30,8 +30,8 @@ export const importCommand = command({
     "tetralog import data --create --from 'kurrentdb://old.example.com:2113?tls=false'",
   ],
   notes: `Without FILE it reads standard input, and stores the events of a live feed as they arrive. The input
-may have one event per line or a JSON array, in UTF-8 or UTF-16, and may be compressed with zstd or
-gzip.
+may have one event per line or a JSON array, in UTF-8, or in UTF-16 with a byte-order mark, and may be
+compressed with zstd or gzip.
 
 Events that are already stored are skipped, so you can run an interrupted import again. Deleted
 events stay deleted.

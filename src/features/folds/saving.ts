@@ -72,7 +72,7 @@ export async function saveProjection(
     isValid = !(await isOutdated(session, copy.head, undefined))
     if (!isValid) return
     // Save with the current epoch: a compaction may already have renewed the previous state, and be about to purge.
-    const renewed = { ...copy, head: { ...copy.head, deletionEpoch: deletionEpoch } }
+    const renewed = { ...copy, head: { ...copy.head, deletionEpoch } }
     await saveUnlessAhead(
       context,
       state,

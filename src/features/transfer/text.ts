@@ -9,7 +9,8 @@ export class UnreadableInput extends Error {}
 
 /** The number of bytes needed to recognise a compression. */
 const SIGNATURE_BYTES = 4
-const DAMAGED = 'the compressed data is damaged, or ends too early: pack the file again'
+const DAMAGED =
+  'the compressed data is damaged, ends too early or has other bytes after it: pack the file again'
 
 /** Returns the text of a file in UTF-8. Text that is in UTF-8 already is not checked, so that its errors get their exact location. */
 export async function* textOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void> {

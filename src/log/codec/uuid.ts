@@ -26,13 +26,15 @@ export function writeUuid(bytes: Uint8Array, at: number, value: unknown, argumen
 export function notUuid(argument: string, value: unknown): Error {
   const advice =
     typeof value === 'string' && value !== '' ? ': uuidFrom() derives one from any text' : ''
-  return invalidArgument(
-    argument,
-    `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}${advice}`,
-  )
+  return invalidArgument(argument, uuidProblem(value) + advice)
 }
 
-export const isUuid = (value: unknown): value is string => parseUuid(new Uint8Array(16), 0, value)
+export const uuidProblem = (value: unknown): string =>
+  `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}`
+
+const ignored = new Uint8Array(16)
+
+export const isUuid = (value: unknown): value is string => parseUuid(ignored, 0, value)
 
 /** Returns the 16 bytes of a UUID. */
 export function uuidBytes(id: unknown): Uint8Array {

@@ -17,7 +17,7 @@ const [AT, BYTES] = [4, 6]
 /** No fold reads an unnamed snapshot, or one that is kept under its version. */
 const isReadByFolds = (name: string): boolean => isKeyOfNewest(name) && !name.endsWith('\0\0')
 
-export function newCorrection(): NewValue {
+function newCorrection(): NewValue {
   const value = Buffer.concat([new Uint8Array(AT), randomBytes(BYTES)])
   return { kind: 'snapshot', name: CORRECTION, value, dependsOn: -1 }
 }

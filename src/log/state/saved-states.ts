@@ -24,13 +24,13 @@ export interface SavedHead {
   /** Undefined if this runtime cannot read the native head, although `hasMetadata` is set. */
   readonly metadata?: unknown
   readonly hasMetadata?: true
-  /** The runtime that serialised the state. Older releases do not record this. */
+  /** The runtime that serialised the state. Older releases did not record this. */
   readonly runtime?: string
   /** Milliseconds since 1970. */
   readonly savedAt: number
   /** The deletion epoch at which the events were read. */
   readonly deletionEpoch?: number
-  /** The last correction before the state was read: see corrections.ts. Older releases do not record this. */
+  /** The last correction before the state was read: see corrections.ts. Older releases did not record this. */
   readonly correction?: number
   /** The filters that select the state's events. Undefined for the state of an entity. */
   readonly filters?: readonly CheckedFilter[]
@@ -321,7 +321,7 @@ export function renewedState(
   deletionEpoch: number,
 ): Uint8Array {
   const { nativeHead, state } = sectionsOf(bytes)
-  const renewed = { ...head, deletionEpoch: deletionEpoch }
+  const renewed = { ...head, deletionEpoch }
   // A native head that this runtime cannot read is kept as it is, because the runtime that saved the state must still
   // be able to read it.
   const isKept =

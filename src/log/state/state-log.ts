@@ -128,7 +128,7 @@ export class StateLog {
 
   /** Returns the position that a value depends on, or -1. Only the writer can call this. */
   dependsOn(kind: StateKind, name: string): Promise<number> {
-    return this.#session.addon.stateRestsOn(kind, name).catch((error: unknown) => {
+    return this.#session.addon.stateDependsOn(kind, name).catch((error: unknown) => {
       throw fromNative(error)
     })
   }

@@ -99,7 +99,8 @@ function faultOf(events: readonly EventfoldEvent[]): GrpcError | undefined {
 
 /**
  * Handles an append that contains an invalid event. EventfoldDB reports a duplicate or a wrong version before such a fault. To
- * detect those without writing anything, this appends the same ids with an expected version that no stream can reach.
+ * detect those without writing anything, this appends the same ids with an expected version that no stream can reach. Unlike
+ * the flag `refused`, that also reports the stream's version, as of the same moment.
  */
 async function earlierReceipt(
   store: Store,

@@ -1,7 +1,7 @@
 //! Anchors tie a log to its state log, so that an outdated or foreign state log is detected.
 //!
-//! An anchor is stored as the id of a retention tombstone. That way journals, compaction, repair and earlier
-//! releases all preserve it without any special handling.
+//! An anchor is stored as the id of a retention tombstone. That way journals, compaction and repair
+//! all preserve it without any special handling.
 
 use super::tombstone::{Removal, Tombstone};
 use crate::positions::Positions;

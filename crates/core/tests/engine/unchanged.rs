@@ -60,10 +60,11 @@ fn a_store_without_keys_has_the_bytes_that_it_always_had() {
     // These depend on the process, or on how far maintenance got.
     let varying = ["HEAD", "LOCK", "catalog", ".heads", ".ids"];
     files.retain(|path, _| !varying.iter().any(|ending| path.to_string_lossy().ends_with(ending)));
-    let manifest = files.get_mut(&root().join("MANIFEST")).unwrap();
-    manifest[8] = 1;
-    let (body, crc) = manifest.split_last_chunk_mut::<4>().unwrap();
-    *crc = crc32fast::hash(body).to_le_bytes();
+    for (_, manifest) in files.iter_mut().filter(|(path, _)| path.ends_with("MANIFEST")) {
+        manifest[8] = 1;
+        let (body, crc) = manifest.split_last_chunk_mut::<4>().unwrap();
+        *crc = crc32fast::hash(body).to_le_bytes();
+    }
     let hash = files.values().fold(blake3::Hasher::new(), |mut all, bytes| {
         all.update(bytes);
         all

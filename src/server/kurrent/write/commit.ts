@@ -6,6 +6,7 @@ import { hasCode } from '../../../base/errors.js'
 import { dateNow, randomUUID } from '../../../base/platform.js'
 import { isReserved } from '../../../log/append/reserved.js'
 import { JSON_TYPE } from '../../../log/codec/payload.js'
+import { isUuid, uuidProblem } from '../../../log/codec/uuid.js'
 import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
 import { indexOfUnsetId } from '../../core/repetition.js'
 import { noteAppend } from '../../core/unvalidated.js'
@@ -88,7 +89,10 @@ function refuseForbidden(call: KurrentCall, { events, checks }: Write): void {
     if (isMetastream(purpose === 'append' ? baseOf(stream) : stream) && purpose !== 'check')
       throw invalid('A metastream has no metadata, and cannot be deleted: name its stream.')
   }
-  for (const event of events) {
+  for (const [index, event] of events.entries()) {
+    // The store's own refusal would advise a JavaScript function.
+    if (!isUuid(event.id))
+      throw invalid(`The id of event ${index + 1} of the append ${uuidProblem(event.id)}.`)
     if (!isMetastream(event.entity)) {
       noteAppend()
       continue
