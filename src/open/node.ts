@@ -57,9 +57,10 @@ function hasNoStore(path: string): boolean {
 async function hasEarlierFormat(path: string): Promise<boolean> {
   const file = await openFile(join(path, 'MANIFEST')).catch(() => undefined)
   const { at, newest } = STORE_FORMAT
-  const start = await file?.read(Buffer.alloc(4), 0, 4, at).catch(() => undefined)
+  const start = Buffer.alloc(at + 4)
+  const read = await file?.read(start).catch(() => undefined)
   await file?.close()
-  return start?.bytesRead === 4 && start.buffer.readUInt32LE() < newest
+  return read?.bytesRead === start.length && start.readUInt32LE(at) < newest
 }
 
 /**
