@@ -154,7 +154,7 @@ test('the former directory of a store is brought up to date, although opening it
   const fixture = new Fixture('0.4.0', 'handed-over')
   const [former, bucket] = [fixture.path('former'), bucketOf(fixture)]
   // The directory remembers where its bucket was when the fixture was written.
-  await writeBucketRecord(former, { ...(await readBucketRecord(former)), ...bucket })
+  await writeBucketRecord(former, { purge: false, ...(await readBucketRecord(former)), ...bucket })
   const store = await openStore(former, { bucket })
   expect([await store.head(), await store.meta.get('head')]).toEqual([1, 1])
 })
