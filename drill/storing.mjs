@@ -54,9 +54,14 @@ export const storing = {
     for (let start = 0; start < 2; start++) {
       const store = await open(path)
       await store.append(['a', 'b'].map((fact) => ({ entity: 'e', fact })))
-      const consumer = await store.consume('jobs', {}, ({ position }) => {
-        handled.push(position)
-      })
+      const consumer = await store.consume(
+        'jobs',
+        {},
+        ({ position }) => {
+          handled.push(position)
+        },
+        { from: 'start' },
+      )
       await consumer.upTo()
       await store.close()
     }

@@ -17,11 +17,12 @@ const store = await Store.open(join(folder, 'data'), { durability: 'none' })
 await store.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 }, tags: ['new'] })
 const fail = () => Promise.reject(new Error('no mail'))
 await store.consume('mails', { entity: 'order:1' }, fail, {
+  from: 'start',
   attempts: 1,
   onParked() {},
   onRetry() {},
 })
-await store.consumers.create('jobs')
+await store.consumers.create('jobs', {}, { from: 'start' })
 
 // With a file of tokens, even an empty one, calls without a token are refused, which is checked too.
 const tokens = join(folder, 'tokens')

@@ -1218,7 +1218,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * await using mails = await store.consume('mails', { fact: 'placed' }, async (event, { append }) => {
    *   console.log(`thank you for ${event.entity}`) // thank you for order:1
    *   await append({ entity: event.entity, fact: 'thanked' }) // stored once, however often the handler runs
-   * })
+   * }, { from: 'now' })
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * await mails.upTo()
    * ```

@@ -98,14 +98,17 @@ test.each([false, true])(
   'consumers run until they are done, and twice() finds a repeated append (distribute: %s)',
   async (distribute) => {
     const start = (isIdempotent: boolean) => async (store: Store) => {
-      await store.consume('mails', { fact: 'invoiced' }, ({ entity }, { append }) =>
-        append({ entity, fact: 'mailed' }),
+      await store.consume(
+        'mails',
+        { fact: 'invoiced' },
+        ({ entity }, { append }) => append({ entity, fact: 'mailed' }),
+        { from: 'start' },
       )
       await store.consume(
         'invoices',
         { fact: 'placed' },
         (_, delivery) => (isIdempotent ? delivery : store).append(invoiced),
-        { distribute },
+        { from: 'start', distribute },
       )
     }
     const scenario = given(placed).when(placed).twice()
@@ -119,7 +122,7 @@ test.each([false, true])(
 test('a handler that fails or loops fails the test', { tags: 'slow' }, async () => {
   const run = (handler: (store: Store) => unknown) =>
     given()
-      .with({ start: (store) => store.consume('c', {}, () => handler(store)) })
+      .with({ start: (store) => store.consume('c', {}, () => handler(store), { from: 'start' }) })
       .when(placed)
       .appends()
   await expect(run(() => Promise.reject(new Error('broken')))).rejects.toThrow('broken')
@@ -145,7 +148,11 @@ test.each([false, true])(
         isLimited = false
         throw new RetryLater(500)
       }
-      return store.consume('c', { fact: 'placed' }, handler, { distribute, due: { afterMs: 1000 } })
+      return store.consume('c', { fact: 'placed' }, handler, {
+        from: 'start',
+        distribute,
+        due: { afterMs: 1000 },
+      })
     }
     const scenario = given(placed).with({ start })
     await scenario.after(999).appends()
@@ -163,6 +170,7 @@ test('twice() drops no pending timer, which would warn', async () => {
   const fired: string[] = []
   const start = (store: Store) =>
     store.consume('c', { fact: 'set' }, ({ entity }) => void fired.push(entity), {
+      from: 'start',
       due: { at: 'payload.at' },
     })
   await given(...timers)

@@ -17,10 +17,13 @@ const followers = [
     'invoices',
     { fact: 'renewed' },
     ({ payload }, { append }) => append({ entity: `invoice:${payload.renewal}`, fact: 'issued' }),
-    { order: 'none', concurrency: 16 },
+    { from: 'start', order: 'none', concurrency: 16 },
   ),
-  await store.consume('charges', { fact: 'issued' }, ({ entity, id }) =>
-    send({ charged: entity, key: id }),
+  await store.consume(
+    'charges',
+    { fact: 'issued' },
+    ({ entity, id }) => send({ charged: entity, key: id }),
+    { from: 'start' },
   ),
   await projectInto(store, pool, {
     name: 'invoices',

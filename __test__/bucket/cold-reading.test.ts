@@ -209,6 +209,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
   const [handled, failures]: [number[], unknown[]] = [[], []]
   const filter = { entity: 'order:1' }
   await store.consume('mailer', filter, ({ position }) => void handled.push(position), {
+    from: 'start',
     onRetry: (error) => void failures.push(error),
   })
   const first = store.subscribe(filter, { from: 'start' })[Symbol.asyncIterator]().next()

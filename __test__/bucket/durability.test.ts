@@ -111,14 +111,14 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
         [] as string[],
       ]
       const consume = (name: string, options: object) =>
-        store.consume(name, {}, () => void handled.push(name), options)
+        store.consume(name, {}, () => void handled.push(name), { from: 'start', ...options })
       const waiting = [
         await consume('handler', own),
         await consume('worker', { ...own, distribute: true }),
       ]
       const hasty = await consume('hasty', { durability: 'sync' })
       const tables = await counting(store, database, own)
-      await store.consumers.create('pull', {}, own)
+      await store.consumers.create('pull', {}, { from: 'start', ...own })
       const bringBack = bucket.takeAway()
       await store.append(EVENT).catch(() => {})
       await hasty.upTo()
@@ -144,7 +144,10 @@ test('checkpoints and events that do not match ask for no upload', { tags: 'slow
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.upload()
-  const consumer = await store.consume('c', { fact: 'other' }, () => {}, BUCKET)
+  const consumer = await store.consume('c', { fact: 'other' }, () => {}, {
+    from: 'start',
+    ...BUCKET,
+  })
   const tables = await counting(store, memoryDatabase(), { match: { fact: 'other' }, ...BUCKET })
   await store.append(EVENT)
   for (const one of [consumer, tables]) await one.upTo().then(() => one.close())
@@ -245,8 +248,8 @@ test('it is refused before any write without a bucket, and on a node', {
     const code = store === node ? 'ERR_INVALID_ARGUMENT' : 'ERR_BUCKET'
     await rejected(() => store.append(EVENT, BUCKET), code)
     await rejected(() => store.execute(count, 'a', decide, BUCKET), code)
-    await rejected(() => store.consume('c', {}, () => {}, BUCKET), code)
-    await rejected(() => store.consumers.create('c', {}, BUCKET), code)
+    await rejected(() => store.consume('c', {}, () => {}, { from: 'start', ...BUCKET }), code)
+    await rejected(() => store.consumers.create('c', {}, { from: 'start', ...BUCKET }), code)
     await rejected(() => counting(store, memoryDatabase(), BUCKET), code)
     expect(await store.head()).toBe(-1)
   }
@@ -295,7 +298,7 @@ test("a worker that decrypts gets no event whose key is not in the vault's bucke
   const vault = await ofVault.open()
   const { url, token } = await served({ store: await new FolderBucket().open() })
   const client = await connected(url, { token, encryption: { keys: generateKey(), vault } })
-  await client.consumers.create('mail', {}, BUCKET)
+  await client.consumers.create('mail', {}, { from: 'start', ...BUCKET })
   await client.append({ ...EVENT, encrypt: { subject: 'ada' }, payload: 'secret' })
   expect(await client.consumers.receive('mail', { waitMs: 20_000 })).toHaveLength(1)
   expect(await uploadedTo(ofVault)).toBe(await vault.head())
@@ -320,6 +323,7 @@ describe('without it, after the loss of the last writes', () => {
             fact,
             { fact: cause },
             ({ entity }, { append }) => void append({ entity, fact }),
+            { from: 'start' },
           )
           await consumer.upTo().then(() => consumer.close())
         }

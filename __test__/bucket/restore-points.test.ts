@@ -36,7 +36,7 @@ test('only a compaction after a removal by the program ends them', { tags: 'slow
   const store = await bucket.open()
   await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'f', payload: { name: 'Ada' } })))
   const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
-  const consumer = await store.consume('c', {}, () => {})
+  const consumer = await store.consume('c', {}, () => {}, { from: 'start' })
   const save = () => store.snapshots.save('a', { version: 0, state: 1 })
   const routine = () => store.load(count, 'e').then(() => consumer.upTo())
   const changes: [isRoutine: boolean, () => Promise<unknown>][] = [
@@ -154,7 +154,7 @@ test('the filter of a deleted consumer is purged, if an earlier compaction had t
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.append({ entity: 'ada', fact: 'f' })
-  const consumer = await store.consume('c', { entity: 'ada' }, () => {})
+  const consumer = await store.consume('c', { entity: 'ada' }, () => {}, { from: 'start' })
   await consumer.upTo()
   await store.delete('ada').then(() => store.compact())
   await consumer.close().then(() => store.consumers.delete('c'))

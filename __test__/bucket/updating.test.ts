@@ -33,7 +33,7 @@ async function deployed(work: Work, options: StoreOptions = {}, first = append) 
 }
 
 test.each<[string, Work]>([
-  ['started a consumer', (store) => store.consume('mails', {}, () => {})],
+  ['started a consumer', (store) => store.consume('mails', {}, () => {}, { from: 'start' })],
   ['appended', append],
   ['set a value', (store) => store.meta.set('value', 2)],
   ['purged events', (store) => store.delete(EVENT.entity).then(() => store.compact())],

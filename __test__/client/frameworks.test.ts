@@ -42,7 +42,11 @@ test.each([reactive, readonly])(
     const subscription = wrap(
       client.subscribe(query, wrap({ signal: new AbortController().signal })),
     )
-    await client.consumers.create('jobs', wrap({ fact: 'f' }), wrap({ attempts: 2 }))
+    await client.consumers.create(
+      'jobs',
+      wrap({ fact: 'f' }),
+      wrap({ from: 'start', attempts: 2 } as const),
+    )
     const leases = wrap(await client.consumers.receive('jobs', wrap({ waitMs: 20_000 })))
     const stored = await store.event(0)
     const all = [

@@ -415,7 +415,11 @@ test.each([
   })
   await rejected(() => client.append(eventsOf('a', 1)), 'ERR_FORMAT', UNKNOWN)
   await rejected(() => client.execute(count, 'a', () => ({ fact: 'f' })), 'ERR_FORMAT', UNKNOWN)
-  await rejected(() => client.consumers.create('jobs'), 'ERR_FORMAT', UNKNOWN)
+  await rejected(
+    () => client.consumers.create('jobs', {}, { from: 'start' }),
+    'ERR_FORMAT',
+    UNKNOWN,
+  )
   await rejected(() => client.consumers.settle('jobs', { done: [0] }), 'ERR_FORMAT', UNKNOWN)
 })
 
@@ -489,7 +493,7 @@ test.each([true, false])(
     const { store, url } = await served()
     const { consumers } = connect(url)
     await store.append(eventsOf('a', 1))
-    await consumers.create('jobs')
+    await consumers.create('jobs', {}, { from: 'start' })
     await (isOwn ? consumers : store.consumers).receive('jobs', { waitMs: 20_000 })
     let renew: string[] = []
     loseResponse('/settle', async () => {

@@ -345,7 +345,7 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       added('a', 2),
       { entity: 'a', fact: 'noted', payload: 100 },
     ])
-    await store.consumers.create('jobs')
+    await store.consumers.create('jobs', {}, { from: 'start' })
     await store.consumers.reset('jobs', { from: 'start', again: true })
     const some = { ...sum, facts: ['added'] }
     expect(await api.load(sum, 'a')).toEqual({ state: 103, version: 2 })
@@ -527,7 +527,7 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     await api.consumers.create(
       name,
       { fact: ['f0', 'f1'], clock: { from: at(0) } },
-      { attempts: 2, metadata: { a: 1 } },
+      { from: 'start', attempts: 2, metadata: { a: 1 } },
     )
     const waiting = api.consumers.receive(name, { waitMs: 20_000 })
     await store.append([

@@ -16,7 +16,7 @@ export function programOf(url, token) {
     const conflict = await client
       .append({ entity, fact: 'added' }, { expect: 'none' })
       .catch((error) => error)
-    await client.consumers.create(entity, { entity })
+    await client.consumers.create(entity, { entity }, { from: 'start' })
     const [{ event, lease }] = await client.consumers.receive(entity, { waitMs: 10_000 })
     return JSON.stringify({
       payloads,

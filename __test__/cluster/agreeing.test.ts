@@ -136,7 +136,10 @@ describe('a node with a stale copy', () => {
 
   test('waits in upTo() for a position of another node', { tags: 'slow' }, async () => {
     const { store, stale } = await withStale()
-    const [projection, consumer] = [stale.project(count), await stale.consume('c', {}, () => {})]
+    const [projection, consumer] = [
+      stale.project(count),
+      await stale.consume('c', {}, () => {}, { from: 'start' }),
+    ]
     expect(await projection.upTo((await store.append(EVENT)).position)).toBe(1)
     await consumer.upTo((await store.append(EVENT)).position)
   })
@@ -360,7 +363,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
     await a.store.append(timers)
     await child.run(`
       scope.fired = []
-      await store.consume('c', {}, ({ position }) => fired.push(position), { due: { at: 'payload.at' } })`)
+      await store.consume('c', {}, ({ position }) => fired.push(position), { from: 'start', due: { at: 'payload.at' } })`)
     await eventually(async () => {
       for (const { store } of [a, b]) await clusterOf(store).report()
       expect(await child.run('return [fired, warnings.length]')).toEqual([[0], 1])

@@ -17,7 +17,9 @@ const active = (consumer: Consumer) => eventually(() => expect(consumer.active).
 
 async function noting(store: Store) {
   const seen: number[] = []
-  const consumer = await store.consume('work', EVENT, ({ position }) => void seen.push(position))
+  const consumer = await store.consume('work', EVENT, ({ position }) => void seen.push(position), {
+    from: 'start',
+  })
   return { seen, consumer }
 }
 
@@ -40,7 +42,7 @@ test('a node that was killed has its consumer again when it is back', {
   const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
   const child = await childNode(journal.way(), { folder })
   await child.run(
-    `await (await store.consume('work', { entity: 'e', fact: 'f' }, () => {})).upTo()`,
+    `await (await store.consume('work', { entity: 'e', fact: 'f' }, () => {}, { from: 'start' })).upTo()`,
   )
   await child.kill()
   const { consumer } = await noting((await nodeOf(journal, { folder })).store)
@@ -56,10 +58,15 @@ test('a silent node loses its consumer; when it is back it saves nothing, and it
   const { a, b } = await twoNodes({ journalTimeoutMs: 60_000 })
   const [entered, goOn] = [gate(), gate()]
   const consume = (store: Store, by: string, before: () => unknown) =>
-    store.consume('work', EVENT, async (_, { append }) => {
-      await before()
-      await append({ entity: 'effects', fact: 'done', payload: by })
-    })
+    store.consume(
+      'work',
+      EVENT,
+      async (_, { append }) => {
+        await before()
+        await append({ entity: 'effects', fact: 'done', payload: by })
+      },
+      { from: 'start' },
+    )
   const first = await consume(a.store, 'a', () => {
     entered.resolve()
     return goOn.promise
@@ -94,7 +101,11 @@ test('what is parked on one node is retried and skipped from another', async () 
     if (fails) throw new Error('not now')
     seen.push(entity)
   }
-  const consumer = await a.store.consume('work', {}, handle, { attempts: 1, onParked() {} })
+  const consumer = await a.store.consume('work', {}, handle, {
+    from: 'start',
+    attempts: 1,
+    onParked() {},
+  })
   await b.store.append([...eventsOf('x', 1), ...eventsOf('y', 1)])
   await eventually(async () => expect(await b.store.consumers.parked('work').count()).toBe(2))
   fails = false
@@ -160,7 +171,7 @@ test('it goes on by itself after the journal was away for longer than calls wait
       await goOn.promise
       await append({ entity: 'effects', fact: 'done' })
     },
-    { attempts: 1000, retryDelayMs: [10, 10], onRetry() {} },
+    { from: 'start', attempts: 1000, retryDelayMs: [10, 10], onRetry() {} },
   )
   await eventually(() => b.store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
   await entered.promise
@@ -181,15 +192,22 @@ test('a slow handler that succeeds after its node has lost the consumer is not r
   const { a, b } = await twoNodes({ journalTimeoutMs: 60_000 })
   const [entered, goOn] = [gate(), gate()]
   const calls: string[] = []
-  const first = await a.store.consume('work', EVENT, () => {
-    calls.push('a')
-    entered.resolve()
-    return goOn.promise
-  })
+  const first = await a.store.consume(
+    'work',
+    EVENT,
+    () => {
+      calls.push('a')
+      entered.resolve()
+      return goOn.promise
+    },
+    { from: 'start' },
+  )
   await a.store.append(EVENT)
   await entered.promise
   const release = hold(a.way)
-  const second = await b.store.consume('work', EVENT, () => new Promise(() => calls.push('b')))
+  const second = await b.store.consume('work', EVENT, () => new Promise(() => calls.push('b')), {
+    from: 'start',
+  })
   await expect.poll(() => calls, { timeout: 50_000 }).toEqual(['a', 'b'])
   goOn.resolve()
   release()
@@ -217,7 +235,9 @@ test('two releases on nodes each handle what the other has passed', async () => 
   const c = await nodeOf(journal)
   const handled: string[] = []
   const release = (store: Store, fact: string) =>
-    store.consume('work', { fact: [fact, 'both'] }, (event) => void handled.push(event.fact))
+    store.consume('work', { fact: [fact, 'both'] }, (event) => void handled.push(event.fact), {
+      from: 'start',
+    })
   const events = ['old', 'new', 'both'].map((fact) => ({ ...EVENT, fact }))
   const first = await release(a.store, 'old')
   await c.store.sync()
@@ -248,7 +268,11 @@ test('erasing on one node reaches errors, keys and saved states on the other', {
   const bounce = ({ payload }: RecordedEvent): never => {
     throw new Error(`${(payload as { email: string }).email} bounces`)
   }
-  const consumer = await a.store.consume('mails', {}, bounce, { attempts: 1, onRetry() {} })
+  const consumer = await a.store.consume('mails', {}, bounce, {
+    from: 'start',
+    attempts: 1,
+    onRetry() {},
+  })
   await consumer.upTo()
   const emails = {
     name: 'emails',
@@ -288,10 +312,10 @@ test('a request that arrives while a node is still acquiring the lease gets its 
     stored.resolve()
     return asked.promise.then(() => value)
   })
-  const starting = a.store.consume('mails', {}, () => {})
+  const starting = a.store.consume('mails', {}, () => {}, { from: 'start' })
   await stored.promise
   await b.store.sync()
-  const reaching = (await b.store.consume('mails', {}, () => {})).upTo(position)
+  const reaching = (await b.store.consume('mails', {}, () => {}, { from: 'start' })).upTo(position)
   await vi.waitUntil(
     async () => (await state.list('node', 'question/').next()).value?.length,
     20_000,
@@ -303,9 +327,9 @@ test('a request that arrives while a node is still acquiring the lease gets its 
 
 test('a reply that does not fit on the disk at first is stored later', async () => {
   const { a, b } = await twoNodes()
-  await a.store.consume('mails', {}, () => {})
+  await a.store.consume('mails', {}, () => {}, { from: 'start' })
   await b.store.sync()
-  const standby = await b.store.consume('mails', {}, () => {})
+  const standby = await b.store.consume('mails', {}, () => {}, { from: 'start' })
   const { state } = embeddedContextOf(a.store)
   const commit = state.commit.bind(state)
   let replies = 0

@@ -102,7 +102,7 @@ test('a consumer goes on at the next node, although its last one has not seen th
   tags: 'slow',
 }, async () => {
   const { a, b, client } = await clientOfTwo()
-  const consumer = await client.consume('work', {}, () => {})
+  const consumer = await client.consume('work', {}, () => {}, { from: 'start' })
   a.proxy.target = undefined
   for (const passage of a.proxy.passages) {
     passage.silence()

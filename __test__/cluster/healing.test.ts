@@ -246,6 +246,6 @@ test('a node removes the dead one whose address it has, and no other', {
   for (const { store } of [replaced, stopped]) await store.close()
   const { store } = await nodeOf(journal, { link })
   // A lease makes it report, and so do its maintenance, sooner.
-  await store.consume('any', {}, () => {})
+  await store.consume('any', {}, () => {}, { from: 'start' })
   await eventually(async () => expect(await listed(store)).toEqual([kept, idOf(store)].sort()))
 })

@@ -10,7 +10,7 @@ import { filesWith, gate, twoNodes } from './nodes.js'
 
 const ADDRESS = 'ada@example.org'
 const REGISTERED = { entity: 'customer:1', fact: 'registered', payload: { address: ADDRESS } }
-const QUIET = { attempts: 1, onParked() {} }
+const QUIET = { from: 'start', attempts: 1, onParked() {} } as const
 
 function bounce({ fact }: RecordedEvent): void {
   if (fact === 'registered') throw new PermanentError(`cannot mail ${ADDRESS}`)
@@ -81,7 +81,7 @@ test.each(['before', 'after'])(
   async (when) => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
     const { a, b } = await twoNodes()
-    await a.store.consumers.create('mails', {}, { attempts: 1 })
+    await a.store.consumers.create('mails', {}, { from: 'start', attempts: 1 })
     await a.store.append(REGISTERED)
     await b.store.sync()
     const [received] = await b.store.consumers.receive('mails', { waitMs: 5000 })
@@ -122,7 +122,7 @@ test('a skip() that a compaction overtakes does not ask again with the deleted k
 test('an error in a reply that a compaction overtakes is not stored', async () => {
   const { a, b } = await twoNodes()
   await a.store.append(REGISTERED)
-  await (await a.store.consume('mails', {}, () => {})).upTo()
+  await (await a.store.consume('mails', {}, () => {}, { from: 'start' })).upTo()
   await b.store.sync()
   const [own, other] = [a, b].map(({ store }) => embeddedContextOf(store).cluster?.requests) as [
     NodeRequests,

@@ -72,13 +72,13 @@ const expiry = await store.consume(
       fact: 'released',
       payload: { hold: position, count: payload[field], firedAt: Date.now() },
     }),
-  { due: { afterMs: release.holdMs } },
+  { from: 'start', due: { afterMs: release.holdMs } },
 )
 const mailer = await store.consume(
   'mailer',
   { fact: 'held' },
   ({ position }, { append }) => append({ entity: `mail:${position}`, fact: 'confirmed' }),
-  release.mailer,
+  { from: 'start', ...release.mailer },
 )
 
 const pool = new pg.Pool({ connectionString: place.database, max: 2 })

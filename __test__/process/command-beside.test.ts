@@ -14,7 +14,7 @@ const [data, kind] = process.argv.slice(1)
 const store = await Store.open(data, { shared: kind === 'shared', maxPayloadBytes: 1000 })
 await store.append([1, 2].map((n) => ({ entity: 'user:' + n, fact: 'joined', payload: { n, name: 'Ada' } })))
 const model = store.project({ initial: () => [], apply: (all, { fact }) => void all.push(fact) })
-await store.consume('mails', {}, ({ fact }) => console.log('consumed', fact))
+await store.consume('mails', {}, ({ fact }) => console.log('consumed', fact), { from: 'start' })
 store.subscribe({ fact: 'imported' })[Symbol.asyncIterator]().next().then(() => console.log('followed'))
 console.log('ready')
 for await (const _ of process.stdin);

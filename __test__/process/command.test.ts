@@ -281,7 +281,7 @@ test('consumers shows what they have parked, and takes it up again', async () =>
     ({ entity }) => {
       if (entity === 'order:1') throw new Error('no address')
     },
-    { attempts: 1 },
+    { from: 'start', attempts: 1 },
   )
   await consumer.upTo()
   await store.close()
@@ -325,7 +325,9 @@ test('consumers shows filters and timers, and lists only parked events for progr
   await store.append([{ endsAt }, {}].map((payload) => ({ entity: 't', fact: 'trial', payload })))
   const due = { at: 'payload.endsAt', afterMs: -3 * 86_400_000 }
   const filters = [{ fact: ['trial'] }, { entity: ['none'], clock: { from: Uint8Array.of(255) } }]
-  await (await store.consume('trials', filters, () => {}, { due, onParked() {} })).upTo()
+  await (
+    await store.consume('trials', filters, () => {}, { from: 'start', due, onParked() {} })
+  ).upTo()
   await store.close()
   const shown = async (...more: string[]) => (await tetralog(['consumers', data, ...more])).stdout
   expect(JSON.parse(await shown())).toMatchObject({

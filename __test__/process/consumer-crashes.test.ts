@@ -25,7 +25,7 @@ async function supervised(
   const program = `
     const [folder, deaths] = [process.argv[1], Number(process.argv[2])]
     ${open}
-    const consumer = await store.consume('work', {}, ${handler}, { ...${JSON.stringify(options)}, onRetry() {}, onParked() {} })
+    const consumer = await store.consume('work', {}, ${handler}, { from: 'start', ...${JSON.stringify(options)}, onRetry() {}, onParked() {} })
     await consumer.upTo()
     await store.close()`
   for (let deaths = 0; deaths <= most; deaths++) {

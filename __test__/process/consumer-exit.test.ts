@@ -5,7 +5,7 @@ import { temporaryFolder } from '../helpers/stores.js'
 const CONSUME = `
 const store = await Store.open(process.argv[1])
 await store.append({ entity: 'a', fact: 'f' })
-const consumer = await store.consume('c', {}, () => {})
+const consumer = await store.consume('c', {}, () => {}, { from: 'start' })
 await consumer.upTo()
 `
 
@@ -25,7 +25,7 @@ test('a consumer that stops and that nobody looks after is reported', async () =
     `const store = await Store.open(process.argv[1])
     await store.append({ entity: 'a', fact: 'f' })
     const fail = () => { throw new Error('boom') }
-    await store.consume('c', {}, fail, { attempts: 1, onExhausted: 'stop' })`,
+    await store.consume('c', {}, fail, { from: 'start', attempts: 1, onExhausted: 'stop' })`,
     [temporaryFolder()],
   )
   expect(ended.code).toBe(1)
@@ -35,7 +35,7 @@ test('a consumer that stops and that nobody looks after is reported', async () =
 test('a reset that appends keeps its process alive until it has settled', async () => {
   const source = `
     const store = await Store.open(process.argv[1])
-    await (await store.consume('work', {}, () => {})).close()
+    await (await store.consume('work', {}, () => {}, { from: 'start' })).close()
     for (let n = 0; n < 20; n++) await store.consumers.reset('work', { from: 'start', again: true })
     console.log('done')`
   expect(await run(source, [temporaryFolder()])).toMatchObject({ code: 0, stdout: 'done\n' })

@@ -34,7 +34,7 @@ const consumer = await store.consume('work', { fact: 'asked' }, async (event, { 
   await appending
   if (isLast) kill()
   if (random(10) === 0) throw new Error('fails after its append')
-}, { concurrency: 3, retryDelayMs: [1, 1], attempts: 1000, onRetry() {} })
+}, { from: 'start', concurrency: 3, retryDelayMs: [1, 1], attempts: 1000, onRetry() {} })
 await consumer.upTo()
 // Between two saves of the place, or after one.
 setTimeout(kill, random(150))
@@ -49,8 +49,12 @@ test(
       expect([signal, stderr]).toEqual(['SIGKILL', ''])
     }
     const store = await openStore(folder)
-    const consumer = await store.consume('work', { fact: 'asked' }, (event, { append }) =>
-      append({ entity: 'effect', fact: 'done', payload: { of: event.position, count: 1 } }),
+    const consumer = await store.consume(
+      'work',
+      { fact: 'asked' },
+      (event, { append }) =>
+        append({ entity: 'effect', fact: 'done', payload: { of: event.position, count: 1 } }),
+      { from: 'start' },
     )
     await consumer.upTo()
     const asked = await store.query({ fact: 'asked' }).toArray()

@@ -18,7 +18,7 @@ const PRELUDE = `
   const store = await Store.memory()
   const event = { entity: 'a', fact: 'f' }
   await store.append(event)
-  await store.consumers.create('c', {})
+  await store.consumers.create('c', {}, { from: 'start' })
   const long = 'x'.repeat(1 << 20)
   const many = (value, count = 5_000_000) => Array(count).fill(value)
   const names = (count) => Array.from({ length: count }, (_, nth) => 'n' + nth)
@@ -108,7 +108,7 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
     ['store.retention.set({ name: long.repeat(32), match: event, maxCount: 1 })', '1000'],
   ],
   '`metadata` of a pull consumer': [
-    ["store.consumers.create('d', {}, { metadata: huge })", 'limit of 16384'],
+    ["store.consumers.create('d', {}, { from: 'start', metadata: huge })", 'limit of 16384'],
   ],
   'events from one call of `consumers.receive()`': [
     ["store.consumers.receive('c', { limit: 1e9 })", '4096'],

@@ -33,13 +33,13 @@ const PROGRAM = `
     await projection.upTo()
     kept.push(subscription, projection)
     if (way === 'readOnly') continue
-    const consumer = await store.consume('c' + kept.length, match, () => {})
+    const consumer = await store.consume('c' + kept.length, match, () => {}, { from: 'start' })
     await consumer.upTo()
     kept.push(consumer)
   }
   if (way !== 'readOnly') {
     const fail = () => Promise.reject(new Error('refused'))
-    kept.push(await store.consume('parks', { fact: 'f0' }, fail, { attempts: 1, onRetry() {}, onParked() {} }))
+    kept.push(await store.consume('parks', { fact: 'f0' }, fail, { from: 'start', attempts: 1, onRetry() {}, onParked() {} }))
     await kept.at(-1).upTo()
   }
   const paused = store.subscribe({}, { from: 'start' })[Symbol.asyncIterator]()

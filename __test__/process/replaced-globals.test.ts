@@ -80,7 +80,7 @@ describe('the package works', () => {
         if (attempt < 3) throw new Error('down')
         return new Promise(() => {})
       }
-      const consumer = await store.consume('c', {}, handler, { retryDelayMs: [1, 1], onRetry() {} })
+      const consumer = await store.consume('c', {}, handler, { from: 'start', retryDelayMs: [1, 1], onRetry() {} })
       const sum = { initial: () => 0, apply: (count) => count + 1 }
       const { state } = await store.execute(sum, 'e', async (outer) => {
         if (outer === 1) await store.execute(sum, 'e', () => ({ fact: 'inner' }))

@@ -128,6 +128,7 @@ export const echo =
 /** Runs a consumer until it has read the log. */
 export async function consumeAll(store, name, match, handler, options = {}) {
   const consumer = await store.consume(name, match, handler, {
+    from: 'start',
     onRetry() {},
     onParked() {},
     ...options,

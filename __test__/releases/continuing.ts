@@ -29,7 +29,8 @@ type Check = (store: Store, fixture: Fixture, open: Open) => Promise<Store | und
 export async function handledBy(store: Store, name: string, match: object, options = {}) {
   const handled: string[] = []
   const handle = ({ entity, version }: RecordedEvent) => void handled.push(`${entity}@${version}`)
-  await consumeAll(store, name, match, handle, options)
+  // A consumer that exists needs no start.
+  await consumeAll(store, name, match, handle, { from: undefined, ...options })
   return handled
 }
 

@@ -50,14 +50,19 @@ export class Lane {
     await this.revive(own)
     const fail = () => Promise.reject(new Error('refused'))
     const options = { attempts: 1, retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
-    await worker.consume(`${this.name}/failing`, { entity: `${this.name}/job` }, fail, options)
+    await worker.consume(`${this.name}/failing`, { entity: `${this.name}/job` }, fail, {
+      from: 'start',
+      ...options,
+    })
     await this.#untilParked(own)
   }
 
   /** Makes the consumer that does not run anew, if it was deleted. */
   async revive(own: Store): Promise<void> {
     if (this.#stoppedAt !== undefined) return
-    const consumer = await own.consume(`${this.name}/stopped`, { fact: 'none' }, () => {})
+    const consumer = await own.consume(`${this.name}/stopped`, { fact: 'none' }, () => {}, {
+      from: 'start',
+    })
     // It stands by while the journal is slow, and exists only when it has run.
     await vi.waitUntil(() => consumer.active, PATIENT)
     await consumer.upTo()

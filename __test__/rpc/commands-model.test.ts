@@ -72,7 +72,10 @@ async function inHandler<T>(store: Store, work: (delivery: Delivery) => Promise<
     await result.catch(() => {})
   }
   await store.append({ entity: 'trigger', fact: 'pulled' })
-  const consumer = await store.consume('model', { entity: 'trigger' }, handler, { lineage: true })
+  const consumer = await store.consume('model', { entity: 'trigger' }, handler, {
+    from: 'start',
+    lineage: true,
+  })
   await consumer.upTo()
   return result as Promise<T>
 }

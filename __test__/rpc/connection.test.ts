@@ -210,7 +210,11 @@ describe('the state of the connection', () => {
     const { server, relay, client } = await relayed({ timeoutMs: 1000, connectTimeoutMs: 10_000 })
     const subscription = client.subscribe()
     const next = subscription[Symbol.asyncIterator]().next()
-    const all = [subscription, client.project(count), await client.consume('work', {}, () => {})]
+    const all = [
+      subscription,
+      client.project(count),
+      await client.consume('work', {}, () => {}, { from: 'start' }),
+    ]
     const expectLive = (live: boolean) =>
       eventually(() => expect(all.map((one) => one.live)).toEqual([live, live, live]))
     await expectLive(true)
@@ -255,7 +259,7 @@ describe('a function as token', () => {
 test("a proxy's refusal is an outage, and the server's own ends a consumer", async () => {
   const tokens = tokensFile()
   const { server, relay, client } = await relayed({ token: TOKENS.append }, { tokens })
-  const consumer = await client.consume('work', {}, () => {})
+  const consumer = await client.consume('work', {}, () => {}, { from: 'start' })
   const stopped = rejected(() => consumer.stopped, 'ERR_FORBIDDEN')
   const statuses = [403, 401, 404, 502]
   const proxy = createServer((_, response) => response.writeHead(statuses.shift() ?? 503).end())
@@ -291,7 +295,7 @@ test('a refusal names the method that was called', async () => {
   const calls = {
     'delete()': () => client.delete('a'),
     'execute()': () => client.execute(count, 'a', () => PLACED),
-    'consume()': () => client.consume('a', {}, () => {}),
+    'consume()': () => client.consume('a', {}, () => {}, { from: 'start' }),
     'meta.set()': () => client.meta.set('a', 1),
   }
   for (const [method, call] of Object.entries(calls))

@@ -24,7 +24,7 @@ function welcomeUsers(store: Store, onWelcome = (_entity: string): unknown => un
     if (entity === 'user:ada') throw new Error(`cannot welcome ${entity}`)
     return onWelcome(entity)
   }
-  return store.consume('welcome', {}, welcome, { attempts: 1, onParked() {} })
+  return store.consume('welcome', {}, welcome, { from: 'start', attempts: 1, onParked() {} })
 }
 
 async function parkAda(store: Store): Promise<void> {
@@ -133,6 +133,7 @@ test.each(['retry', 'skip'] as const)(
       if (entity === 'user:ada' && ++attempts === 1) throw new Error('cannot welcome')
     }
     const consumer = await client.consume('welcome', {}, welcome, {
+      from: 'start',
       attempts: 1,
       onParked() {},
     })

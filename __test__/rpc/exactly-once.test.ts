@@ -96,7 +96,7 @@ describe('after a lost answer', () => {
       handled.push(payload)
       throw new Error('refused')
     }
-    await (await own.consume('work', {}, fail, { attempts: 1, onRetry() {} })).upTo()
+    await (await own.consume('work', {}, fail, { from: 'start', attempts: 1, onRetry() {} })).upTo()
     const parked = async () => (await own.consumers.parked('work').toArray())[0]?.position
     const call = () => client.consumers[method]('work', 'cart') as Promise<unknown>
     const result = await withLostAnswer(relay, `${method}Parked`, call, () =>

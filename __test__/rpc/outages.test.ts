@@ -36,7 +36,7 @@ test.each([
     proxy.target = serving.port
   }
   await store.append(eventsOf('old'))
-  const first = await store.consume('work', {}, () => {})
+  const first = await store.consume('work', {}, () => {}, { from: 'start' })
   await first.upTo()
   await first.close()
   proxy.target = undefined
@@ -47,7 +47,7 @@ test.each([
   await restored.close()
 
   await serve(folder)
-  const consumer = await store.consume('work', {}, () => {})
+  const consumer = await store.consume('work', {}, () => {}, { from: 'start' })
   const stopped = rejected(() => consumer.stopped, 'ERR_CHECKPOINT_DIVERGED', { position: 2 })
   await store.append(eventsOf('lost', 'lost'))
   await consumer.upTo()
@@ -67,7 +67,9 @@ test.each([
   await store.append(eventsOf('last', 'last'))
   expect((await store.load(facts, 'a')).state).toEqual(['old', ...added, 'last', 'last'])
   const handled: string[] = []
-  await (await store.consume('work', {}, ({ fact }) => void handled.push(fact))).upTo()
+  await (
+    await store.consume('work', {}, ({ fact }) => void handled.push(fact), { from: 'start' })
+  ).upTo()
   expect(handled).toEqual([...added, 'last', 'last'])
   await store.close()
 })

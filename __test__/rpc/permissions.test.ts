@@ -70,7 +70,10 @@ const METHODS: [Permission, (store: Store) => Promise<unknown>][] = [
   ['append', (store) => store.meta.set('name', 1)],
   ['append', (store) => store.snapshots.save('a', { version: 0, state: 1 })],
   ['append', (store) => store.snapshots.delete('a')],
-  ['append', async (store) => (await store.consume('work', {}, () => {})).close()],
+  [
+    'append',
+    async (store) => (await store.consume('work', {}, () => {}, { from: 'start' })).close(),
+  ],
   ['admin', (store) => store.consumers.reset('work', { from: 'start' })],
   ['admin', (store) => store.consumers.delete('work')],
   ['admin', (store) => store.redact('b')],

@@ -162,7 +162,12 @@ describe('a connection that is lost', () => {
   test('leaves a consumer with its process, although the server still has the old connection', async () => {
     const { own, store, passage } = await proxied()
     const handled: number[] = []
-    const consumer = await store.consume('work', {}, ({ position }) => void handled.push(position))
+    const consumer = await store.consume(
+      'work',
+      {},
+      ({ position }) => void handled.push(position),
+      { from: 'start' },
+    )
     await consumer.upTo((await own.append(PLACED)).position)
     passage.abandon()
     await consumer.upTo((await own.append(PLACED)).position)
@@ -215,7 +220,9 @@ test('subscriptions, read models and consumers go on when the server is back', {
   const following = store.subscribe({})[Symbol.asyncIterator]()
   const projection = store.project({ name: 'count', initial: () => 0, apply: (n: number) => n + 1 })
   const handled: number[] = []
-  const consumer = await store.consume('work', {}, ({ position }) => void handled.push(position))
+  const consumer = await store.consume('work', {}, ({ position }) => void handled.push(position), {
+    from: 'start',
+  })
   for (const [position, end] of [finish, kill].entries()) {
     proxy.target = undefined
     await end(serving)

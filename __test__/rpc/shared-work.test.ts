@@ -55,11 +55,14 @@ describe.each([
         place,
         `
         const handle = (_, { append }) => append(${JSON.stringify(effect('other'))})
-        const consumer = await store.consume('work', { fact: 'placed' }, handle)
+        const consumer = await store.consume('work', { fact: 'placed' }, handle, { from: 'start' })
         while (!consumer.active) await new Promise((resolve) => setTimeout(resolve, 20))`,
       )
-      const own = await store.consume('work', { fact: 'placed' }, (_, { append }) =>
-        append(effect('own')),
+      const own = await store.consume(
+        'work',
+        { fact: 'placed' },
+        (_, { append }) => append(effect('own')),
+        { from: 'start' },
       )
       await own.upTo((await store.append(PLACED)).position)
       expect(own.active).toBe(false)

@@ -307,7 +307,7 @@ describe.skipIf(process.platform === 'win32')('a writer that is stopped', () => 
     const place = () => store.append({ ...PLACED, id: uuidFrom('placed') })
     await eventually(place)
     const consumer = await eventually(() =>
-      store.consume('work', { fact: 'placed' }, handle, { onRetry }),
+      store.consume('work', { fact: 'placed' }, handle, { from: 'start', onRetry }),
     )
     await eventually(() => expect(failures[0]).toMatchObject({ code: 'ERR_LOCKED' }))
     writer.process.kill('SIGCONT')

@@ -231,7 +231,7 @@ test("a handler's append is stored once although the event of a reset has expire
         await append({ entity, fact: 'charged' })
         throw new PermanentError('the address is missing')
       },
-      { onParked() {} },
+      { from: 'start', onParked() {} },
     )
     await consumer.upTo()
   }

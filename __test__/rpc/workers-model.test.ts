@@ -28,7 +28,7 @@ const WORKER = `
     if (attempt === 1 && position % 11 === 0) throw new Error('once')
   }
   const options = { distribute: true, concurrency: 3, leaseMs: ${LEASE_MS}, attempts: 1000, retryDelayMs: [5, 50], onRetry() {} }
-  await store.consume('work', { fact: 'job' }, handle, options)
+  await store.consume('work', { fact: 'job' }, handle, { from: 'start', ...options })
   console.log('ready')`
 
 interface Setup {

@@ -19,7 +19,7 @@ import { connected, program } from './processes.js'
 allowWarnings('TETRALOG_CONSUMER_TWICE')
 vi.setConfig({ testTimeout: 90_000 })
 
-const WORKER = { distribute: true, leaseMs: 60_000 } as const
+const WORKER = { from: 'start', distribute: true, leaseMs: 60_000 } as const
 const JOB = { fact: 'job' }
 const jobs = (entities: string) => [...entities].map((entity) => ({ entity, ...JOB }))
 const two = async (open: () => Promise<Store>) => [await open(), await open()] as const
@@ -42,7 +42,7 @@ async function worker(
     'c',
     filter,
     ({ position }) => seen.push(position) && until,
-    options,
+    { from: 'start', ...options },
   )
   return { seen, consumer }
 }
@@ -67,7 +67,7 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
   }, async () => {
     const [a, b] = await pair()
     const { seen, consumer } = await worker(a, undefined, JOB, { ...WORKER, due: { afterMs: 300 } })
-    await rejected(() => b.consumers.create('c', JOB), 'ERR_CONSUMER_RUNNING')
+    await rejected(() => b.consumers.create('c', JOB, { from: 'start' }), 'ERR_CONSUMER_RUNNING')
     const before = Date.now()
     await b.append(jobs('xy'))
     await eventually(() => expect(seen).toEqual([0, 1]))
@@ -95,15 +95,15 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
   test('a consumer is created, used, changed and deleted from either side', async () => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
     const [a, b] = await pair()
-    await Promise.all([a, b].map(({ consumers }) => consumers.create('c', JOB)))
+    await Promise.all([a, b].map(({ consumers }) => consumers.create('c', JOB, { from: 'start' })))
     await a.append(jobs('xx'))
     const wait = { waitMs: 60_000 }
     expect(await b.consumers.receive('c', wait)).toMatchObject([{ event: { position: 0 } }])
     for (const { consumers } of [a, b])
       await rejectedArgument(() => consumers.settle('c', { done: [1] }), 'settlement.done')
     await a.consumers.settle('c', { done: [0] })
-    await a.consumers.create('c', JOB, { attempts: 2 })
-    await b.consumers.create('c', JOB, { attempts: 1 })
+    await a.consumers.create('c', JOB, { from: 'start', attempts: 2 })
+    await b.consumers.create('c', JOB, { from: 'start', attempts: 1 })
     expect(await a.consumers.receive('c', wait)).toMatchObject([{ event: { position: 1 } }])
     await a.consumers.settle('c', { retry: [1] })
     expect(await a.consumers.parked('c').toArray()).toMatchObject([{ position: 1 }])
@@ -119,7 +119,7 @@ describe('a node that has not heard of a change hands out no leases of its earli
   /** Runs a consumer on `a`, and changes it on `b`. Then `a` is asked for events before it hears of the change. */
   async function receiveAfter(change: (b: Store) => Promise<unknown>) {
     const { a, b } = await twoNodes()
-    await a.store.consumers.create('c', JOB)
+    await a.store.consumers.create('c', JOB, { from: 'start' })
     await a.store.append(jobs('x'))
     await b.store.sync()
     const resume = hold(a.way)
@@ -135,7 +135,7 @@ describe('a node that has not heard of a change hands out no leases of its earli
   test('after new options', async () => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
     const { a, b, received } = await receiveAfter(({ consumers }) =>
-      consumers.create('c', JOB, { attempts: 1 }),
+      consumers.create('c', JOB, { from: 'start', attempts: 1 }),
     )
     expect(await received).toMatchObject([{ event: { position: 0 }, attempt: 1 }])
     expect(await b.consumers.receive('c')).toEqual([])
@@ -159,7 +159,7 @@ describe('a node that has not heard of a change hands out no leases of its earli
 test('create() on a node that has not heard of a change restores the earlier options', async () => {
   const { a, b } = await twoNodes()
   const create = (store: Store, owner: string) =>
-    store.consumers.create('c', JOB, { metadata: { owner } })
+    store.consumers.create('c', JOB, { from: 'start', metadata: { owner } })
   await create(a.store, 'first')
   await b.store.sync()
   const resume = hold(b.way)
@@ -172,7 +172,7 @@ test('create() on a node that has not heard of a change restores the earlier opt
 
 test('linked nodes send no requests through the journal', async () => {
   const [a, b] = await PAIRS.linked()
-  await a.consumers.create('c', JOB)
+  await a.consumers.create('c', JOB, { from: 'start' })
   await b.sync()
   const ask = vi.spyOn(clusterOf(b).requests, 'ask')
   // A connection that is slow at first is made again later.
@@ -193,7 +193,8 @@ test.each([
   await a.append(jobs('x'))
   const old = await worker(a, end.promise, JOB, options)
   await eventually(() => expect(old.seen).toEqual([0]))
-  if (options !== WORKER) await rejected(() => b.consumers.create('c'), 'ERR_CONSUMER_RUNNING')
+  if (options !== WORKER)
+    await rejected(() => b.consumers.create('c', {}, { from: 'start' }), 'ERR_CONSUMER_RUNNING')
   const next = await worker(b, undefined, { fact: ['job', 'new'] })
   expect(next.consumer.active).toBe(false)
   await a.append({ entity: 'y', fact: 'new' })
@@ -227,7 +228,7 @@ test('a worker keeps the metadata, and a standby does not create a deleted consu
   tags: 'slow',
 }, async () => {
   const [a, b] = await PAIRS.connected()
-  await a.consumers.create('c', JOB, { metadata: 'kept' })
+  await a.consumers.create('c', JOB, { from: 'start', metadata: 'kept' })
   const active = (await worker(a)).consumer
   await eventually(() => expect(active.live).toBe(true))
   expect((await a.consumers.get('c'))?.pull?.metadata).toBe('kept')
@@ -246,7 +247,7 @@ test('an event whose handler kills the only process is parked, and no other', {
     const store = await Store.open(given.folder)
     if ((await store.head()) < 0) await store.append(['poison', 'innocent'].map((entity) => ({ entity, fact: 'job' })))
     const options = { distribute: true, concurrency: 2, attempts: 2, leaseMs: 3000, retryDelayMs: [1, 1] }
-    await (await store.consume('c', {}, ({ entity }) => entity === 'poison' && process.kill(process.pid, 'SIGKILL'), options)).upTo()
+    await (await store.consume('c', {}, ({ entity }) => entity === 'poison' && process.kill(process.pid, 'SIGKILL'), { from: 'start', ...options })).upTo()
     await store.close()`
   let runs = 1
   while ((await program(source, { folder }).ended).code !== 0) expect(++runs).toBeLessThan(8)
@@ -258,7 +259,7 @@ test('an event whose handler kills the only process is parked, and no other', {
 test('a worker without ref lets its process end', async () => {
   const source = `
     const store = await Store.open(given.folder, { shared: true })
-    ;(await store.consume('c', {}, () => {}, { distribute: true })).unref()`
+    ;(await store.consume('c', {}, () => {}, { from: 'start', distribute: true })).unref()`
   expect((await program(source, { folder: temporaryFolder() }).ended).code).toBe(0)
 })
 
@@ -275,7 +276,7 @@ test.each(['consume', 'receive'])(
     if (how === 'consume')
       await (await worker(client, undefined, JOB, { ...WORKER, ...options })).consumer.upTo()
     else {
-      await client.consumers.create('c', JOB, options)
+      await client.consumers.create('c', JOB, { from: 'start', ...options })
       const renew = (await client.consumers.receive('c')).map(({ lease }) => lease)
       expect([renew.length, await store.consumers.settle('c', { renew })]).toEqual([
         1,
@@ -305,12 +306,10 @@ test('an event uses up no attempt while its worker waits for the vault, or loses
   toVault.partition()
   const attempts: number[] = []
   const options = { distribute: true, attempts: 1, leaseMs: 400 }
-  const consumer = await store.consume(
-    'c',
-    JOB,
-    (_, { attempt }) => attempts.push(attempt),
-    options,
-  )
+  const consumer = await store.consume('c', JOB, (_, { attempt }) => attempts.push(attempt), {
+    from: 'start',
+    ...options,
+  })
   await sleep(1200)
   toEvents.partition()
   await eventually(async () =>

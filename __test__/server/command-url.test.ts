@@ -20,7 +20,7 @@ async function server(options: ServeOptions = {}) {
   const data = temporaryFolder()
   const store = await openStore(data)
   await store.append({ ...PLACED, scope: 'shop', tags: ['new'], payload: { name: 'Ada' } })
-  await (await store.consume('mails', {}, () => {})).upTo()
+  await (await store.consume('mails', {}, () => {}, { from: 'start' })).upTo()
   const serving = await store.serve({ port: 0, ...options })
   return { data, store, serving, url: serving.url }
 }
@@ -46,7 +46,9 @@ test('commands that look show the same for a URL as for its directory', async ()
 
 test('consumers shows workers only if it asks the writer', { tags: 'slow' }, async () => {
   const { data, store, url } = await server()
-  await (await store.consume('jobs', {}, () => {}, { distribute: true, leaseMs: 60_000 })).upTo()
+  await (
+    await store.consume('jobs', {}, () => {}, { from: 'start', distribute: true, leaseMs: 60_000 })
+  ).upTo()
   const shown = async (...words: string[]) => (await tetralog(['consumers', ...words])).stdout
   const first = async (where: string) => JSON.parse((await shown(where)).split('\n')[0] as string)
   const worker = { host: hostname(), pid: process.pid, failing: false }

@@ -109,7 +109,11 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await store.append([registered('c', 'ada@example.org'), secretOf('a')])
     const fail = () => Promise.reject(new Error('no such mailbox'))
     await (
-      await store.consume('mail', { entity: 'c' }, fail, { attempts: 1, onParked() {} })
+      await store.consume('mail', { entity: 'c' }, fail, {
+        from: 'start',
+        attempts: 1,
+        onParked() {},
+      })
     ).upTo()
     const page = await overviewOf(store)
     const open = (view: string) => page.goto(new URL(`#/${view}`, page.url()).href)
@@ -133,7 +137,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
 
   test("the overview lists the store's problems, until their cause is gone", async () => {
     const { store, page, open } = await visit()
-    await (await store.consume('mail', {}, () => {})).close()
+    await (await store.consume('mail', {}, () => {}, { from: 'start' })).close()
     await store.append({ entity: 'e', fact: 'placed' })
     await open('')
     const notices = () => page.locator('.notice').allTextContents()

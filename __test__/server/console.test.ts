@@ -59,7 +59,7 @@ async function park(store: Store, name: string, failing: Set<string>, message: s
     handled.push(entity)
   }
   const options = { attempts: 1, onRetry() {}, onParked() {}, onPaused() {} }
-  await (await store.consume(name, {}, handle, options)).upTo()
+  await (await store.consume(name, {}, handle, { from: 'start', ...options })).upTo()
   return handled
 }
 
@@ -443,13 +443,15 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     const DAY = 86_400_000
     await store.append({ entity: 't', fact: 'trial', payload: { endsAt: '2200-01-04T00:00:00Z' } })
     const due = { at: 'payload.endsAt', afterMs: -3 * DAY }
-    await (await store.consume('a', { fact: ['trial', 'two words'] }, () => {}, { due })).upTo()
+    await (
+      await store.consume('a', { fact: ['trial', 'two words'] }, () => {}, { from: 'start', due })
+    ).upTo()
     const filters = [
       { entity: { prefix: 'o:' }, payload: { user: { id: 12345678901234567890n } } },
       { tags: { all: ['x', 'y'] }, clock: { before: new Date('2026-03-03') } },
     ]
-    await store.consumers.create('b', filters, { due: { afterMs: 14 * DAY } })
-    await store.consumers.create('c')
+    await store.consumers.create('b', filters, { from: 'start', due: { afterMs: 14 * DAY } })
+    await store.consumers.create('c', {}, { from: 'start' })
     await open('consumers')
     await sees(page, '14 days after occurredAt')
     expect(await page.locator('.consumers dd').allTextContents()).toEqual([
@@ -499,7 +501,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
 
   test('a read-only server does not call a running consumer stopped', async () => {
     const folder = temporaryFolder()
-    await (await (await openStore(folder)).consume('c', {}, () => {})).upTo()
+    await (await (await openStore(folder)).consume('c', {}, () => {}, { from: 'start' })).upTo()
     const { page, open } = await visit({ store: await Store.open(folder, { readOnly: true }) })
     await open('consumers')
     expect(await page.locator('td.state').textContent()).toBe('Unknown')
@@ -511,7 +513,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     const { store, page, open } = await visit()
     await store.append(eventsOf('a', 501))
     const options = { due: { at: 'payload.no' }, onParked() {} }
-    await (await store.consume('c', {}, () => {}, options)).upTo()
+    await (await store.consume('c', {}, () => {}, { from: 'start', ...options })).upTo()
     const parked = await store.consumers.parked('c').toArray()
     const queries = new Set<string>()
     page.on('request', (sent) => {

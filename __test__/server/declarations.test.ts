@@ -98,9 +98,9 @@ describe('a new release changes a field that the old one filters on', () => {
     const { store, url, token, connect } = await releases()
     await using old = await connect(OLD)
     await old.append(event)
-    const consumer = await old.consume('handler', match, () => {})
+    const consumer = await old.consume('handler', match, () => {}, { from: 'start' })
     const view = old.project({ initial: () => 0, apply: (count) => count + 1 }, match)
-    await store.consumers.create('pull', match)
+    await store.consumers.create('pull', match, { from: 'start' })
     await using next = await connect({ shipped: { subject: 'entity' } })
     await next.append({ ...event, payload: { street: 'High Street' } })
     await old.append(event, { unless: { match, after: 0 } })
@@ -109,7 +109,7 @@ describe('a new release changes a field that the old one filters on', () => {
     const encrypting = () => next.append(event)
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'handler' filters on/)
     await consumer.close()
-    await (await old.consume('handler', { fact: 'shipped' }, () => {})).close()
+    await (await old.consume('handler', { fact: 'shipped' }, () => {}, { from: 'start' })).close()
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'pull' filters on/)
     await store.consumers.delete('pull')
 
@@ -127,9 +127,14 @@ describe('a new release changes a field that the old one filters on', () => {
     expect(await response.text()).toMatch(MISSES)
 
     const seen: number[] = []
-    const again = await next.consume('handler', { fact: 'shipped' }, ({ position }) => {
-      seen.push(position)
-    })
+    const again = await next.consume(
+      'handler',
+      { fact: 'shipped' },
+      ({ position }) => {
+        seen.push(position)
+      },
+      { from: 'start' },
+    )
     await again.upTo()
     expect(seen).toEqual([3])
   })
@@ -144,18 +149,20 @@ describe('a new release changes a field that the old one filters on', () => {
     await old.append(event)
     const handled: number[] = []
     const handle = ({ position }: { position: number }) => void handled.push(position)
-    const consumer = await old.consume('handler', match, handle)
+    const consumer = await old.consume('handler', match, handle, { from: 'start' })
     const view = old.project(
       { initial: () => 0, apply: (count, { erased }) => (erased ? count : count + 1) },
       match,
     )
     const subscriptions = [old.subscribe(match), store.subscribe(match)]
-    await store.consumers.create('pull', match, { order: 'none' })
+    await store.consumers.create('pull', match, { from: 'start', order: 'none' })
     await Promise.all([consumer.upTo(), view.upTo()])
     expect(await store.consumers.receive('pull', { waitMs: 60_000 })).toHaveLength(1)
 
     await using next = await connect(RENAMED)
-    const standby = await next.consume('handler', { ...match, payload: { town: 'Hull' } }, handle)
+    const standby = await next.consume('handler', { ...match, payload: { town: 'Hull' } }, handle, {
+      from: 'start',
+    })
     await next.append([inTown('Hull'), inTown('York')])
     await old.append(event)
     await consumer.upTo(3)
@@ -189,7 +196,7 @@ describe('a new release changes a field that the old one filters on', () => {
       Store.connect(url, { token, encryption: { keys, vault, personal: personal as never } })
     await using old = await connect(token, OLD)
     await old.append(event)
-    await old.consumers.create('pull', match)
+    await old.consumers.create('pull', match, { from: 'start' })
     await using _ = await connect(token, { shipped: { subject: 'entity' } })
     await using tenant = await connect(signed({ tetralog: { right: 'append', entity: 'e' } }), {})
     await expect(tenant.append(event)).rejects.toThrow(/^(?!.*pull).*other programs filter on/)
@@ -320,7 +327,7 @@ describe('a new release changes a field that the old one filters on', () => {
     const { store, connect } = await releases()
     await (await connect({ shipped: { subject: 'entity' } })).close()
     await using next = await connect(OLD)
-    await store.consumers.create('pull', match)
+    await store.consumers.create('pull', match, { from: 'start' })
     await (await connect({ shipped: { subject: 'entity' } })).close()
     await next.append(event)
     expect(await store.query(match).count()).toBe(1)

@@ -267,7 +267,7 @@ test('costly subscriptions leave the shared check, search for themselves, and mi
 test("a slow worker's events are read as it takes them, and released if it leaves", async () => {
   const { store, open, call } = await served()
   await store.append(Array(400).fill({ ...user(0), payload: 'x'.repeat(100_000) }))
-  await store.consumers.create('job', {}, { order: 'none', leaseMs: 600_000 })
+  await store.consumers.create('job', {}, { from: 'start', order: 'none', leaseMs: 600_000 })
   const receive = { body: { limit: 400, waitMs: 20_000 } }
   // Wait until the consumer has read all events, so that one call leases them all.
   await eventually(async () => {

@@ -12,7 +12,7 @@ async function jobs() {
     (await server.call(`/consumers/${path}`, { body })).json
   const created = await server.call('/consumers/jobs', {
     method: 'PUT',
-    body: { match: { fact: 'placed' }, leaseMs: 600_000, order: null },
+    body: { match: { fact: 'placed' }, from: 'start', leaseMs: 600_000, order: null },
   })
   expect(created).toMatchObject({ status: 200, json: { name: 'jobs', pull: { order: 'entity' } } })
   return { ...server, post }
@@ -58,8 +58,11 @@ test('the first effect of a step stands, until a reset asks for new ones', async
   await store.consumers.reset('jobs', { from: 'start', again: true })
   await append('position=0', 5)
   await store.consumers.delete('jobs')
-  const inNode = await store.consume('jobs', { fact: 'placed' }, (_, { append }) =>
-    append({ entity: 'mail', fact: 'sent', payload: 6 }),
+  const inNode = await store.consume(
+    'jobs',
+    { fact: 'placed' },
+    (_, { append }) => append({ entity: 'mail', fact: 'sent', payload: 6 }),
+    { from: 'start' },
   )
   await eventually(() => expect(inNode.position).toBeGreaterThanOrEqual(0))
   expect((await store.stream('mail').toArray()).map(({ payload }) => payload)).toEqual([1, 3, 5])
@@ -150,7 +153,7 @@ test('a worker settles by lease, postpones with retryAt, and gets timers', async
 
 test('a PUT with another filter is a conflict while workers in Node.js are attached', async () => {
   const { store, call } = await jobs()
-  await store.consume('jobs', { fact: 'placed' }, () => {}, { distribute: true })
+  await store.consume('jobs', { fact: 'placed' }, () => {}, { from: 'start', distribute: true })
   expect(
     await call('/consumers/jobs', { method: 'PUT', body: { match: { fact: 'paid' } } }),
   ).toMatchObject({

@@ -330,7 +330,7 @@ test('parked events are listed, tried again and skipped', async () => {
     () => {
       throw new Error('no mail')
     },
-    { attempts: 1 },
+    { from: 'start', attempts: 1 },
   )
   const path = `/consumers/${encodeURIComponent('mails/"x"\u202e')}`
   await eventually(async () => expect((await call(`${path}/parked`)).json).toHaveLength(2))
@@ -350,7 +350,11 @@ test('a limit bounds the list of parked events', async () => {
   const { call, store } = await served()
   await store.append([PLACED, PLACED, PLACED])
   await (
-    await store.consume('c', {}, () => {}, { due: { at: 'payload.no' }, onParked() {} })
+    await store.consume('c', {}, () => {}, {
+      from: 'start',
+      due: { at: 'payload.no' },
+      onParked() {},
+    })
   ).upTo()
   const { json: all } = await call('/consumers/c/parked')
   expect(all).toHaveLength(3)

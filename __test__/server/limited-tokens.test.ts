@@ -340,7 +340,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     await whole.append([THEIRS, MINE, THEIRS])
     expect(await projection.upTo()).toBe(5)
     await projection.close()
-    await rejected(() => store.consume('work', {}, () => {}), 'ERR_FORBIDDEN')
+    await rejected(() => store.consume('work', {}, () => {}, { from: 'start' }), 'ERR_FORBIDDEN')
     await rejected(() => store.snapshots.load(OWN), 'ERR_FORBIDDEN')
   })
 })

@@ -25,7 +25,7 @@ const ofCommand = async (location: string) =>
 async function addDeadLetter(store: Store) {
   await store.append(PLACED)
   const failing = () => Promise.reject(new PermanentError('no such address'))
-  await (await store.consume('mailer', {}, failing, { onParked() {} })).upTo()
+  await (await store.consume('mailer', {}, failing, { from: 'start', onParked() {} })).upTo()
 }
 
 test.each([false, true])('clients, HTTP, metrics and info agree (shared: %s)', async (shared) => {

@@ -151,7 +151,12 @@ describe('a function that still returns an expired token', () => {
     const token = vi.fn((): string => (token.mock.calls.length < renewedAtCall ? first : signed()))
     const client = await connected(url, { token, timeoutMs, onConnectionChange() {} })
     const handle = vi.fn()
-    return { store, token, handle, consumer: await client.consume('mails', {}, handle) }
+    return {
+      store,
+      token,
+      handle,
+      consumer: await client.consume('mails', {}, handle, { from: 'start' }),
+    }
   }
 
   test('is asked again, and its consumer goes on', { tags: 'slow' }, async () => {

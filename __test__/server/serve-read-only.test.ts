@@ -35,7 +35,7 @@ test("a read-only server shows a node's backup, refuses writes, and changes no f
   const [{ store }, folder] = [await nodeOf(new MemoryJournal()), temporaryFolder()]
   await store.append(PLACED)
   await store.indexes.create({ name: 'ids', on: 'id' })
-  await (await store.consume('mail', {}, () => {})).upTo(0)
+  await (await store.consume('mail', {}, () => {}, { from: 'start' })).upTo(0)
   await store.backup(folder)
   const before = changesOf(folder)
   const { started, stop, logs } = serve(folder)

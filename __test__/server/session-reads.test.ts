@@ -60,7 +60,7 @@ test('every read at one node has what another has acknowledged', async () => {
   }
   await one.store.delete({ fact: 'placed' })
   expect((await two.call('/events/0')).status).toBe(404)
-  const consumer = await one.store.consume('job', {}, () => {})
+  const consumer = await one.store.consume('job', {}, () => {}, { from: 'start' })
   // It stands by while its lease is slow to come, and exists only when it has run.
   await eventually(() => expect(consumer.active).toBe(true))
   await consumer.close()

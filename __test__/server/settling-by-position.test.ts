@@ -8,7 +8,7 @@ import { warningsOf } from '../helpers/warnings.js'
 async function withJob() {
   const store = await memoryStore()
   await store.append({ entity: 'a', fact: 'job' })
-  await store.consumers.create('c', {})
+  await store.consumers.create('c', {}, { from: 'start' })
   return store
 }
 

@@ -8,7 +8,13 @@ import schemas from './schemas.mjs'
 const ASKED = { fact: 'asked' }
 const SET = { fact: 'set' }
 const DUE = { due: { at: 'payload.at' } }
-const PATIENT = { concurrency: 3, retryDelayMs: [1, 20], attempts: 1000, onRetry() {} }
+const PATIENT = {
+  from: 'start',
+  concurrency: 3,
+  retryDelayMs: [1, 20],
+  attempts: 1000,
+  onRetry() {},
+}
 
 /** A projection without a filter, which relies on the schemas for the facts that it gets. */
 const typed = {
@@ -102,7 +108,7 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     attempts: 1,
   })
   await despiteOutages(() =>
-    store.consumers.create('pulled', ASKED, { leaseMs: 1000, attempts: 1000 }),
+    store.consumers.create('pulled', ASKED, { from: 'start', leaseMs: 1000, attempts: 1000 }),
   )
   const running = [
     follow(store.subscribe({}), () => {}),

@@ -205,7 +205,8 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
       'field that is not searchable': () =>
         store.query({ fact: 'joined', payload: { name: email } }).count(),
       'search without facts': () => store.query({ payload: { email } }).count(),
-      'consumer of a search': () => store.consumers.create('mistaken', withEmail(email)),
+      'consumer of a search': () =>
+        store.consumers.create('mistaken', withEmail(email), { from: 'start' }),
     }
     const names = Object.keys(mistakes)
     const name = names[(by + mistakesMade++) % names.length]

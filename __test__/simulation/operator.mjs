@@ -78,7 +78,7 @@ export function operatorOf(store, given, { random, note, onWriting }) {
   /** A reset with `again` appends one of the store's own events. */
   async function resetConsumer() {
     const name = `report-${by}`
-    await store.consumers.create(name, { fact: 'reserved' })
+    await store.consumers.create(name, { fact: 'reserved' }, { from: 'start' })
     await store.consumers.reset(name, { from: 'start', again: true })
     await store.consumers.delete(name)
   }

@@ -40,7 +40,10 @@ test('every method refuses an argument after its last one', async () => {
   ].map((object) => [object])
   objects.push(
     [store.project(count), ['upTo', 'close']],
-    [await store.consume('job', {}, () => {}), ['upTo', 'ref', 'unref', 'close']],
+    [
+      await store.consume('job', {}, () => {}, { from: 'start' }),
+      ['upTo', 'ref', 'unref', 'close'],
+    ],
   )
   for (const [object, names = methodsOf(object)] of objects) {
     expect(names).not.toHaveLength(0)

@@ -72,7 +72,7 @@ test('a value is stored when a later append is', async () => {
 
 test('rules, snapshots, consumers and compactions keep their order', async () => {
   const store = await memoryStore()
-  await (await store.consume('work', {}, () => {})).close()
+  await (await store.consume('work', {}, () => {}, { from: 'start' })).close()
   const results = await Promise.all([
     store.retention.set({ name: 'short', match: { entity: 'a' }, maxCount: 1 }),
     store.retention.delete('short'),
@@ -98,6 +98,7 @@ test('skip() does not hold up appends, for which its consumer may be waiting', a
   const fail = ({ payload }: { payload: unknown }) =>
     payload === 1 ? Promise.reject(new Error('no')) : undefined
   const consumer = await store.consume('work', { fact: 'added' }, fail, {
+    from: 'start',
     attempts: 1,
     onRetry() {},
     onParked() {},
@@ -178,7 +179,8 @@ test('consume() begins after a reset that was called before it', async () => {
   const store = await memoryStore()
   await store.append(added(1))
   const handled: unknown[] = []
-  const consume = () => store.consume('work', {}, ({ payload }) => void handled.push(payload))
+  const consume = () =>
+    store.consume('work', {}, ({ payload }) => void handled.push(payload), { from: 'start' })
   const first = await consume()
   await first.upTo()
   await first.close()

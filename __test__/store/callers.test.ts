@@ -41,7 +41,7 @@ const CALLS: Record<string, (store: Store) => Promise<unknown>> = {
     return model.upTo(1e9)
   },
   'upTo() of a consumer that is closed': async (store) => {
-    const consumer = await store.consume('closed', { fact: 'other' }, () => {})
+    const consumer = await store.consume('closed', { fact: 'other' }, () => {}, { from: 'start' })
     setTimeout(() => consumer.close(), 10)
     await consumer.upTo(1e9)
   },

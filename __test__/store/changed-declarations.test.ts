@@ -38,8 +38,8 @@ async function expectRefusedEverywhere(store: Store): Promise<void> {
     () => store.execute(counter, [match], () => []),
     () => store.project(counter, match),
     () => store.subscribe(match),
-    () => store.consume('handler', match, () => {}),
-    () => store.consumers.create('pull', match),
+    () => store.consume('handler', match, () => {}, { from: 'start' }),
+    () => store.consumers.create('pull', match, { from: 'start' }),
     () => store.retention.set({ name: 'rule', match, maxAgeMs: 1000 }),
     () => store.delete(match),
     () => store.redact(match, { dryRun: true }),
@@ -465,7 +465,7 @@ test('an older release cannot encrypt a new clear field that a consumer filters 
   allowWarnings('TETRALOG_DECLARATION')
   const open = await releases()
   await open(SECRET)
-  await (await open(CLEAR)).consumers.create('pull', match)
+  await (await open(CLEAR)).consumers.create('pull', match, { from: 'start' })
   const older = await open(SECRET)
   await expect(older.append(ADA)).rejects.toThrow(/the consumer 'pull' filters on/)
   expect(await older.append(OTHER)).toMatchObject({ lastPosition: 0 })

@@ -20,11 +20,16 @@ test('a store that closes ends consumers first, then projections, which save wha
     finish = resolve
   })
   const begun = new Promise<RecordedEvent>((resolve) => {
-    void store.consume('c', { entity: 'a' }, async (event, { append }) => {
-      resolve(event)
-      await finished
-      await append({ entity: 'b', fact: 'last' })
-    })
+    void store.consume(
+      'c',
+      { entity: 'a' },
+      async (event, { append }) => {
+        resolve(event)
+        await finished
+        await append({ entity: 'b', fact: 'last' })
+      },
+      { from: 'start' },
+    )
   })
   const projection = store.project(facts)
   await store.append(eventsOf('a', 1))

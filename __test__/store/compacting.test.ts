@@ -134,6 +134,7 @@ describe('compact()', () => {
       }
       const onParked = ({ event }: Failure) => void parked.add(event.entity)
       const consumer = await store.consume('mails', {}, handler, {
+        from: 'start',
         attempts: 1,
         onParked,
         onRetry: () => {},

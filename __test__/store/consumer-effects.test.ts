@@ -7,7 +7,7 @@ import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
-const AT_ONCE = { retryDelayMs: [1, 1] } as const
+const AT_ONCE = { from: 'start', retryDelayMs: [1, 1] } as const
 
 type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 
@@ -104,7 +104,7 @@ test('events that come again have no second effect, unless that is wanted', asyn
     await append({ entity: `b${runs}`, fact: 'effect', payload: event.position })
   }
   const run = async () => {
-    const consumer = await store.consume('c', { entity: 'a' }, handler)
+    const consumer = await store.consume('c', { entity: 'a' }, handler, { from: 'start' })
     await consumer.upTo()
     await consumer.close()
     return [runs, await effects(store)]
@@ -132,7 +132,7 @@ test('with an older state log events come again, and effects stay single', async
   for (let round = 0; round < 2; round++) {
     const store = await openStore(folder)
     await store.append(eventsOf('a', 2))
-    const consumer = await store.consume('c', { entity: 'a' }, handler)
+    const consumer = await store.consume('c', { entity: 'a' }, handler, { from: 'start' })
     await consumer.upTo()
     await store.close()
     if (round === 0) cpSync(join(folder, 'state'), saved, { recursive: true })
@@ -140,7 +140,7 @@ test('with an older state log events come again, and effects stay single', async
   rmSync(join(folder, 'state'), { recursive: true })
   cpSync(saved, join(folder, 'state'), { recursive: true })
   const store = await openStore(folder)
-  const consumer = await store.consume('c', { entity: 'a' }, handler)
+  const consumer = await store.consume('c', { entity: 'a' }, handler, { from: 'start' })
   await consumer.upTo()
   expect(handled).toEqual([0, 1, 4, 5, 4, 5])
   expect(await effects(store)).toBe(4)
@@ -152,15 +152,17 @@ test('a consumer whose place is lost does not begin on its own', async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append(eventsOf('a', 2))
-  await (await store.consume('c', {}, () => {})).upTo()
+  await (await store.consume('c', {}, () => {}, { from: 'start' })).upTo()
   await store.close()
   rmSync(join(folder, 'state'), { recursive: true })
   const again = await openStore(folder)
-  await rejected(() => again.consume('c', {}, () => {}), 'ERR_STATE_LOST')
+  await rejected(() => again.consume('c', {}, () => {}, { from: 'start' }), 'ERR_STATE_LOST')
   await rejected(() => again.consumers.reset('c', { from: 9 }), 'ERR_POSITION_AHEAD')
   await again.consumers.reset('c', { from: 1 })
   const handled: number[] = []
-  const consumer = await again.consume('c', {}, ({ position }) => void handled.push(position))
+  const consumer = await again.consume('c', {}, ({ position }) => void handled.push(position), {
+    from: 'start',
+  })
   await consumer.upTo()
   expect(handled).toEqual([1])
 })
@@ -169,11 +171,11 @@ test('a consumer whose place is lost can be forgotten', async () => {
   allowWarnings('TETRALOG_STATE_LOST')
   const folder = temporaryFolder()
   const store = await openStore(folder)
-  await (await store.consume('c', {}, () => {})).close()
+  await (await store.consume('c', {}, () => {}, { from: 'start' })).close()
   await store.close()
   rmSync(join(folder, 'state'), { recursive: true })
   const again = await openStore(folder)
   expect(await again.consumers.delete('c')).toBe(true)
   expect(await again.consumers.delete('c')).toBe(false)
-  await again.consume('c', {}, () => {})
+  await again.consume('c', {}, () => {}, { from: 'start' })
 })

@@ -74,6 +74,7 @@ class Run {
       { fact: 'asked' },
       (event, delivery) => this.#handle(own, event, delivery),
       {
+        from: 'start',
         order: this.#order,
         concurrency: 1 + this.#below(4),
         attempts: 1 + this.#below(4),

@@ -37,7 +37,10 @@ async function release(
     handled.push(event.position)
   }
   const quiet = { attempts: 1000, retryDelayMs: [20, 20], onRetry() {}, onParked() {} } as const
-  return { handled, consumer: await store.consume('c', FACT, handle, { ...quiet, ...options }) }
+  return {
+    handled,
+    consumer: await store.consume('c', FACT, handle, { from: 'start', ...quiet, ...options }),
+  }
 }
 
 const waitsFor = (store: Store, expected: object) =>

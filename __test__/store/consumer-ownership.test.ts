@@ -50,9 +50,11 @@ function beforeSaves(
 test('a standby that takes over on a full disk starts once there is room', async () => {
   const { store, client } = await withClient()
   await using _ = client
-  const active = await store.consume('mails', {}, () => {})
+  const active = await store.consume('mails', {}, () => {}, { from: 'start' })
   const handled: number[] = []
-  const standby = await client.consume('mails', {}, ({ position }) => void handled.push(position))
+  const standby = await client.consume('mails', {}, ({ position }) => void handled.push(position), {
+    from: 'start',
+  })
   let failures = 0
   beforeSaves(client, () => ++failures <= 3 && failAsFull())
   await active.close()
@@ -67,8 +69,9 @@ test.each(['run', 'save its progress'])(
     const { store, client } = await withClient()
     await using _ = client
     shrinkTimeouts({ longWait: 0 })
-    const active = what === 'run' ? await store.consume('mails', {}, () => {}) : undefined
-    await using consumer = await client.consume('mails', {}, () => {})
+    const active =
+      what === 'run' ? await store.consume('mails', {}, () => {}, { from: 'start' }) : undefined
+    await using consumer = await client.consume('mails', {}, () => {}, { from: 'start' })
     const problemOf = async (via: Store) => (await via.consumers.get('mails'))?.problem
     const text = `The consumer 'mails' cannot ${what}, and keeps trying. The disk is full.`
     let isFull = true
@@ -95,7 +98,7 @@ test('a consumer whose runs start but keep failing waits ever longer, and warns'
   const reading = vi
     .spyOn(LogReader.prototype, 'run')
     .mockImplementation(() => sleep(1).then(() => Promise.reject(fromData(failure))))
-  const consumer = await store.consume('mails', {}, () => {})
+  const consumer = await store.consume('mails', {}, () => {}, { from: 'start' })
   const warnings = await warningsOf('TETRALOG_WAITING', () => once(process, 'warning'))
   expect(reading.mock.calls.length).toBeLessThan(10)
   reading.mockRestore()
@@ -107,7 +110,7 @@ test('a worker that cannot report its results warns, and reports them later', as
   const store = await memoryStore()
   shrinkTimeouts({ longWait: 0 })
   const handler = vi.fn()
-  const worker = await store.consume('mails', {}, handler, { distribute: true })
+  const worker = await store.consume('mails', {}, handler, { from: 'start', distribute: true })
   let failures = 0
   const isResult = (given: object) => JSON.stringify(given).includes('"done"')
   beforeSaves(store, (given) => isResult(given) && ++failures <= 2 && failAsFull(), SETTLE)
@@ -131,7 +134,11 @@ test('a dead letter whose first save arrives after a compaction is refused', {
     return compacted.promise
   })
   const bounce = () => Promise.reject(new Error('ada@example.org bounces'))
-  const consumer = await client.consume('mails', {}, bounce, { attempts: 1, onParked() {} })
+  const consumer = await client.consume('mails', {}, bounce, {
+    from: 'start',
+    attempts: 1,
+    onParked() {},
+  })
   await store.append(PLACED)
   await held.promise
   await store.delete('order:1')
@@ -150,7 +157,11 @@ test.each(['running', 'stopped'])(
     const store = await memoryStore()
     await store.append(PLACED)
     const bounce = () => Promise.reject(new Error('bounces'))
-    const consumer = await store.consume('mails', {}, bounce, { attempts: 1, onParked() {} })
+    const consumer = await store.consume('mails', {}, bounce, {
+      from: 'start',
+      attempts: 1,
+      onParked() {},
+    })
     await consumer.upTo()
     if (how === 'stopped') await consumer.close()
     // The retry comes after the skip has chosen its event.
@@ -179,7 +190,7 @@ test('a failed assertion stops the consumer, which saves nothing more', async ()
     invariant(false, 'this test has no bug')
   })
   try {
-    const consumer = await store.consume('mails', {}, async () => {})
+    const consumer = await store.consume('mails', {}, async () => {}, { from: 'start' })
     await expect(consumer.stopped).rejects.toMatchObject({
       code: 'ERR_INTERNAL',
       message: expect.stringContaining('this test has no bug'),

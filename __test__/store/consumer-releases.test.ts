@@ -23,6 +23,7 @@ function releases(options: ConsumerOptions = {}) {
   const start = async (fact: string[]) => {
     const store = await openStore(folder, { shared: true })
     const consumer = await store.consume('mails', { fact }, handle, {
+      from: 'start',
       onRetry() {},
       onParked() {},
       ...options,

@@ -20,7 +20,7 @@ describe('what is done is not done again because an earlier event is open', () =
         return undefined
       }
       const options = { concurrency: 2, retryDelayMs: [30_000, 30_000], onRetry() {} } as const
-      store.consume('c', {}, handler, options).catch(reject)
+      store.consume('c', {}, handler, { from: 'start', ...options }).catch(reject)
     })
   }
 
@@ -28,6 +28,7 @@ describe('what is done is not done again because an earlier event is open', () =
     const handled: string[] = []
     // An event that was set aside keeps its delay, up to the longest one of this consumer.
     await using consumer = await store.consume('c', {}, (event) => void handled.push(at(event)), {
+      from: 'start',
       retryDelayMs: [1, 1],
     })
     await consumer.upTo()
@@ -82,13 +83,15 @@ describe('what is done is not done again because an earlier event is open', () =
 testWithFiles('a backup has the places that consumers have reached when it is called', async () => {
   const store = await openStore(temporaryFolder())
   await store.append(Array.from({ length: 50 }, (_, nth) => ({ entity: `e${nth}`, fact: 'f' })))
-  const consumer = await store.consume('c', {}, () => {})
+  const consumer = await store.consume('c', {}, () => {}, { from: 'start' })
   await consumer.upTo()
   const copy = join(temporaryFolder(), 'copy')
   await store.backup(copy)
   const handled: number[] = []
   const again = await openStore(copy)
-  const next = await again.consume('c', {}, ({ position }) => void handled.push(position))
+  const next = await again.consume('c', {}, ({ position }) => void handled.push(position), {
+    from: 'start',
+  })
   await next.upTo()
   expect(handled).toEqual([])
 })

@@ -18,7 +18,7 @@ import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../h
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
-const QUIET = { retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
+const QUIET = { from: 'start', retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
 
 const booked = (entity: string) => ({
   entity,

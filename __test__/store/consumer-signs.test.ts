@@ -19,7 +19,7 @@ test('a handler that fails for every event is seen in a warning and in the state
     throw new Error(`no address in ${position}`)
   }
   const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
-    await store.consume('mails', {}, fail)
+    await store.consume('mails', {}, fail, { from: 'start' })
     await pass(time)
   })
   expect(warnings).toEqual([
@@ -43,7 +43,7 @@ test('a program that hears of failures gets no warning, and an error is gone aft
         errors.push((await store.consumers.get('c'))?.error)
         if (attempt === 1) throw new Error('not yet')
       },
-      { retryDelayMs: [1, 1], onRetry: () => {} },
+      { from: 'start', retryDelayMs: [1, 1], onRetry: () => {} },
     )
     await consumer.upTo()
   })
@@ -58,7 +58,7 @@ test('a handler that never ends is seen, also when its consumer has stopped', as
   await store.append([...eventsOf('a', 1), ...eventsOf('b', 3)])
   const hang = ({ entity }: RecordedEvent): unknown =>
     entity === 'a' ? new Promise(() => {}) : undefined
-  const consumer = await store.consume('c', {}, hang)
+  const consumer = await store.consume('c', {}, hang, { from: 'start' })
   await pass(time)
   const signs = { position: 3, lag: 4, unfinished: 1, parked: 0, error: undefined }
   expect(await store.consumers.get('c')).toMatchObject({ ...signs, running: true })
@@ -69,7 +69,7 @@ test('a handler that never ends is seen, also when its consumer has stopped', as
 
 test('a name that no consumer has is refused, with the one that was probably meant', async () => {
   const store = await memoryStore()
-  await (await store.consume('mail', {}, () => {})).close()
+  await (await store.consume('mail', {}, () => {}, { from: 'start' })).close()
   const { consumers } = store
   for (const call of [
     () => consumers.reset('mial', { from: 'start' }),
@@ -96,7 +96,7 @@ test('a misspelt option of an append in a handler is told from the step', async 
       )
       expect(refusal).toMatchObject({ suggestion: 'step' })
     },
-    { attempts: 1, onExhausted: 'stop' },
+    { from: 'start', attempts: 1, onExhausted: 'stop' },
   )
   await consumer.upTo()
 })
@@ -105,7 +105,7 @@ testWithFiles(
   'a consumer that waits has no lag because of events that do not concern it',
   async () => {
     const store = await memoryStore()
-    const consumer = await store.consume('mails', { entity: 'a' }, () => {})
+    const consumer = await store.consume('mails', { entity: 'a' }, () => {}, { from: 'start' })
     await store.append(eventsOf('a', 1))
     await consumer.upTo()
     for (let position = 1; position <= 20; position++) {
@@ -134,6 +134,7 @@ test.each(['runs', 'is closed', 'still has the event'])(
       throw new Error(`${JSON.stringify(payload)} bounces`)
     }
     const consumer = await store.consume('mails', {}, bounce, {
+      from: 'start',
       attempts: 1,
       onRetry() {},
       onParked() {},

@@ -16,7 +16,7 @@ import { allowWarnings } from '../helpers/warnings.js'
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
 /** Retries at once, so that no test waits. */
-const AT_ONCE = { retryDelayMs: [1, 1] } as const
+const AT_ONCE = { from: 'start', retryDelayMs: [1, 1] } as const
 
 const at = ({ entity, version }: RecordedEvent): string => `${entity}${version}`
 
@@ -35,6 +35,7 @@ onEachBackend((make) => {
       'c',
       { fact: 'f1' },
       (event) => void handled.push(at(event)),
+      { from: 'start' },
     )
     await consumer.upTo()
     expect(handled).toEqual(['a1', 'b1'])
@@ -62,7 +63,7 @@ onEachBackend((make) => {
         running.delete(event.entity)
         handled.push(at(event))
       },
-      { concurrency: 2 },
+      { from: 'start', concurrency: 2 },
     )
     await consumer.upTo()
     expect(most).toBe(2)
@@ -81,7 +82,9 @@ test('a consumer goes on where the one of its name has stopped, in another proce
     const store = await openStore(folder)
     await store.append(eventsOf('a', 2))
     for (let times = 0; times < 2; times++) {
-      const consumer = await store.consume('c', {}, (event) => void handled.push(at(event)))
+      const consumer = await store.consume('c', {}, (event) => void handled.push(at(event)), {
+        from: 'start',
+      })
       await consumer.upTo()
       await consumer.close()
     }
@@ -114,7 +117,7 @@ test('a place is saved when events are handled, not for each event that goes by'
   const time = manualTime()
   const store = await Store.memory({ time })
   const set = vi.spyOn(contextOf(store, 'consume').state, 'commit')
-  const consumer = await store.consume('c', { entity: 'a' }, () => {})
+  const consumer = await store.consume('c', { entity: 'a' }, () => {}, { from: 'start' })
   const savesAfter = async (entity: string): Promise<number> => {
     set.mockClear()
     await store.append(eventsOf(entity, 5))
@@ -134,13 +137,17 @@ test('a place is saved when events are handled, not for each event that goes by'
 
 test('one consumer of a name runs at a time', async () => {
   const store = await memoryStore()
-  const first = store.consume('c', {}, () => {})
-  await rejected(() => store.consume('c', {}, () => {}), 'ERR_CONSUMER_RUNNING', {
-    consumer: 'c',
-    pid: process.pid,
-  })
+  const first = store.consume('c', {}, () => {}, { from: 'start' })
+  await rejected(
+    () => store.consume('c', {}, () => {}, { from: 'start' }),
+    'ERR_CONSUMER_RUNNING',
+    {
+      consumer: 'c',
+      pid: process.pid,
+    },
+  )
   await (await first).close()
-  await store.consume('c', {}, () => {})
+  await store.consume('c', {}, () => {}, { from: 'start' })
   await rejected(() => store.consumers.delete('c'), 'ERR_CONSUMER_RUNNING')
   await rejected(() => store.consumers.reset('c', { from: 'now' }), 'ERR_CONSUMER_RUNNING')
 })
@@ -221,7 +228,9 @@ describe('an event that cannot be handled', () => {
     await expect(consumer.stopped).rejects.toBe(error)
     await rejected(() => consumer.upTo(), 'ERR_CLOSED')
     const handled: string[] = []
-    const next = await store.consume('c', {}, (event) => void handled.push(at(event)))
+    const next = await store.consume('c', {}, (event) => void handled.push(at(event)), {
+      from: 'start',
+    })
     await next.upTo()
     expect(handled).toEqual(['a0', 'a1'])
   })
@@ -333,7 +342,7 @@ test('a store that is opened to be read shows consumers, and runs none', async (
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append(eventsOf('a', 2))
-  const consumer = await store.consume('c', { fact: 'f1' }, () => {})
+  const consumer = await store.consume('c', { fact: 'f1' }, () => {}, { from: 'start' })
   await consumer.upTo()
   await consumer.close()
   const reader = await openStore(folder, { readOnly: true })
@@ -353,7 +362,7 @@ test('a store that is opened to be read shows consumers, and runs none', async (
       filters: [{ fact: ['f1'] }],
     },
   ])
-  await rejected(() => reader.consume('c', {}, () => {}), 'ERR_READ_ONLY')
+  await rejected(() => reader.consume('c', {}, () => {}, { from: 'start' }), 'ERR_READ_ONLY')
   await rejected(() => reader.consumers.reset('c', { from: 'start' }), 'ERR_READ_ONLY')
 })
 
@@ -364,14 +373,19 @@ describe('a handler that takes long', () => {
     await store.append([...eventsOf('a', 2), ...eventsOf('b', 2), ...eventsOf('a', 1)])
     const handled: string[] = []
     let answer = (): void => {}
-    const consumer = await store.consume('c', {}, async (event) => {
-      if (event.position === 0) {
-        await new Promise<void>((resolve) => {
-          answer = resolve
-        })
-      }
-      handled.push(at(event))
-    })
+    const consumer = await store.consume(
+      'c',
+      {},
+      async (event) => {
+        if (event.position === 0) {
+          await new Promise<void>((resolve) => {
+            answer = resolve
+          })
+        }
+        handled.push(at(event))
+      },
+      { from: 'start' },
+    )
     while (handled.length < 2) {
       time.advance(100)
       await setImmediate()
@@ -396,7 +410,11 @@ describe('a handler that takes long', () => {
         answer = resolve
       })
     }
-    const consumer = await store.consume('c', {}, handler, { order: 'log', concurrency: 5 })
+    const consumer = await store.consume('c', {}, handler, {
+      from: 'start',
+      order: 'log',
+      concurrency: 5,
+    })
     for (let step = 0; step < 50; step++) await time.advance(100)
     expect([handled, consumer.position]).toEqual([['a0'], -1])
     expect(await store.consumers.get('c')).toMatchObject({ lag: 2, unfinished: 1 })
@@ -420,11 +438,16 @@ describe('closing', () => {
     const begun = new Promise<void>((resolve) => {
       begin = resolve
     })
-    const consumer = await store.consume('c', { entity: 'a' }, async (event) => {
-      begin()
-      await finished
-      await store.append({ entity: 'done', fact: at(event) })
-    })
+    const consumer = await store.consume(
+      'c',
+      { entity: 'a' },
+      async (event) => {
+        begin()
+        await finished
+        await store.append({ entity: 'done', fact: at(event) })
+      },
+      { from: 'start' },
+    )
     await begun
     const closing = store.close()
     finish()
@@ -433,7 +456,12 @@ describe('closing', () => {
     const again = await openStore(folder)
     expect(await again.stream('done').toArray()).toHaveLength(1)
     const handled: string[] = []
-    const next = await again.consume('c', { entity: 'a' }, (event) => void handled.push(at(event)))
+    const next = await again.consume(
+      'c',
+      { entity: 'a' },
+      (event) => void handled.push(at(event)),
+      { from: 'start' },
+    )
     await next.upTo()
     expect(handled).toEqual(['a1'])
   })
@@ -445,16 +473,23 @@ describe('closing', () => {
     const begun = new Promise<AbortSignal>((resolve) => {
       begin = resolve
     })
-    const consumer = await store.consume('c', {}, (_, { signal }) => {
-      begin(signal)
-      return new Promise(() => {})
-    })
+    const consumer = await store.consume(
+      'c',
+      {},
+      (_, { signal }) => {
+        begin(signal)
+        return new Promise(() => {})
+      },
+      { from: 'start' },
+    )
     const signal = await begun
     expect(signal.aborted).toBe(false)
     await consumer.close({ timeoutMs: 0 })
     expect(signal.aborted).toBe(true)
     const attempts: number[] = []
-    const next = await store.consume('c', {}, (_, { attempt }) => void attempts.push(attempt))
+    const next = await store.consume('c', {}, (_, { attempt }) => void attempts.push(attempt), {
+      from: 'start',
+    })
     await next.upTo()
     expect(attempts).toEqual([1])
   })
@@ -462,9 +497,10 @@ describe('closing', () => {
 
 test('wrong arguments are refused', async () => {
   const store = await memoryStore()
-  const start = (options: object) => () => store.consume('c', {}, () => {}, options)
-  await rejectedArgument(() => store.consume('', {}, () => {}), 'name')
-  await rejectedArgument(() => store.consume('c', {}, 'f' as never), 'handler')
+  const start = (options: object) => () =>
+    store.consume('c', {}, () => {}, { from: 'start', ...options })
+  await rejectedArgument(() => store.consume('', {}, () => {}, { from: 'start' }), 'name')
+  await rejectedArgument(() => store.consume('c', {}, 'f' as never, { from: 'start' }), 'handler')
   await rejectedArgument(start({ order: 'fact' }), 'options.order')
   await rejectedArgument(start({ concurrency: 0 }), 'options.concurrency')
   await rejectedArgument(start({ retryDelayMs: [5, 1] }), 'options.retryDelayMs[1]')

@@ -274,7 +274,9 @@ describe('a renamed field', () => {
     const match = { payload: { amount: 5, client: 'a' } }
     expect(positions(await store.query(match).toArray())).toEqual([0, 2])
     const seen: number[] = []
-    await (await store.consume('c', match, ({ position }) => void seen.push(position))).upTo()
+    await (
+      await store.consume('c', match, ({ position }) => void seen.push(position), { from: 'start' })
+    ).upTo()
     expect(seen.sort()).toEqual([0, 2])
     expect(await store.erase('a')).toEqual(erasure(1))
     await expect((await open(renamed)).append(order('b', { cents: 1 }))).rejects.toThrow(
@@ -373,7 +375,7 @@ test('erase() warns if a dead letter keeps its event from a consumer', async () 
     ['index', {}],
     ['mailer', { fact }],
   ] as const) {
-    await store.consumers.create(name, filter)
+    await store.consumers.create(name, filter, { from: 'start' })
     await store.consumers.receive(name)
     await store.consumers.settle(name, { park: [0], done: [1] })
     await expect.poll(() => store.consumers.parked(name).toArray()).toHaveLength(1)

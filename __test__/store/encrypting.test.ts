@@ -84,7 +84,9 @@ describe('a payload', () => {
       async (store = first) => {
         const events: never[] = []
         const match = { entity: ['x', 'y'] }
-        await (await store.consume('c', match, (event) => events.push(event as never))).upTo()
+        await (
+          await store.consume('c', match, (event) => events.push(event as never), { from: 'start' })
+        ).upTo()
         return events
       },
     ]
@@ -475,7 +477,10 @@ describe('an erasure', () => {
     await store.append(['x', 'y', 'z'].map((entity) => ({ entity, fact: 'placed' })))
     const [onPaused, onParked] = [vi.fn(), vi.fn()]
     const options = { attempts: 2, retryDelayMs: [1, 1], onRetry() {}, onPaused, onParked } as const
-    await store.consume('c', { fact: 'placed' }, (_, { append }) => append(secretOf('a')), options)
+    await store.consume('c', { fact: 'placed' }, (_, { append }) => append(secretOf('a')), {
+      from: 'start',
+      ...options,
+    })
     await vi.waitFor(() => expect(onParked).toHaveBeenCalledTimes(3), 20_000)
     expect(onPaused).not.toHaveBeenCalled()
   })

@@ -74,9 +74,14 @@ describe.each(FILTERS)('a filter with her %s', (_, filter) => {
   test('is erased from a closed consumer, which keeps its checkpoint', async () => {
     const handled: number[] = []
     const run = async () => {
-      await using consumer = await store.consume('mails', filter, ({ position }) => {
-        handled.push(position)
-      })
+      await using consumer = await store.consume(
+        'mails',
+        filter,
+        ({ position }) => {
+          handled.push(position)
+        },
+        { from: 'start' },
+      )
       await consumer.upTo()
     }
     await run()
@@ -121,7 +126,7 @@ test('a snapshot about other facts does not keep the name of its entity', async 
 test('the earlier filters of a consumer are erased', async () => {
   await store.append([OTHER, HERS])
   for (const entity of [HERS.entity, 'shop']) {
-    await using consumer = await store.consume('mails', { entity }, () => {})
+    await using consumer = await store.consume('mails', { entity }, () => {}, { from: 'start' })
     await consumer.upTo()
   }
   expect(await erase()).toEqual([])
@@ -136,7 +141,7 @@ test('her address is erased where it is the name of a member in a filter', async
 
 test('a consumer that was retrying her event does not write her name back', async () => {
   await store.append(HERS)
-  await store.consumers.create('mails', {})
+  await store.consumers.create('mails', {}, { from: 'start' })
   await store.consumers.receive('mails')
   await store.consumers.settle('mails', { retry: [0] })
   await erase()
@@ -234,6 +239,7 @@ describe('under a retention rule', () => {
     await store.append(HERS)
     const fail = () => Promise.reject(new Error(SECRET))
     const consumer = await store.consume('mails', {}, fail, {
+      from: 'start',
       attempts: 1,
       onRetry() {},
       onParked() {},
@@ -250,7 +256,10 @@ describe('under a retention rule', () => {
 testOfWriter('a filter in use stays with a warning, and goes once it is not', async () => {
   await store.append(HERS)
   const filter = { tags: { all: HERS.tags } }
-  const running = [store.project(count, filter), await store.consume('mails', filter, () => {})]
+  const running = [
+    store.project(count, filter),
+    await store.consume('mails', filter, () => {}, { from: 'start' }),
+  ]
   for (const one of running) await one.upTo()
   const warnings = await warningsOf('TETRALOG_FILTER_KEPT', erase)
   expect(warnings).toEqual([

@@ -22,9 +22,14 @@ describe('the option append of erase()', () => {
     const { store } = await declaringStore()
     await store.append(registered('ada', ADA))
     const seen: unknown[] = []
-    const follower = await store.consume('tables', { fact: 'erased' }, async () => {
-      seen.push((await store.event(0))?.erased)
-    })
+    const follower = await store.consume(
+      'tables',
+      { fact: 'erased' },
+      async () => {
+        seen.push((await store.event(0))?.erased)
+      },
+      { from: 'start' },
+    )
     expect(await store.erase('ada', { append: ERASED })).toMatchObject({
       keys: 1,
       receipt: { position: 1, duplicate: false },
@@ -105,10 +110,11 @@ describe('the message of a failure with an encrypted event', () => {
   }
   type Store = Awaited<ReturnType<typeof declaringStore>>['store']
   const PARKERS = {
-    handler: (store: Store) => store.consume('mails', {}, handler),
-    worker: (store: Store) => store.consume('mails', {}, handler, { distribute: true }),
+    handler: (store: Store) => store.consume('mails', {}, handler, { from: 'start' }),
+    worker: (store: Store) =>
+      store.consume('mails', {}, handler, { from: 'start', distribute: true }),
     async 'pull consumer'(store: Store) {
-      await store.consumers.create('mails', {})
+      await store.consumers.create('mails', {}, { from: 'start' })
       const leases = await store.consumers.receive('mails', { waitMs: 20_000 })
       await store.consumers.settle('mails', {
         park: leases.map(({ lease }) => lease),
@@ -153,7 +159,7 @@ describe('the message of a failure with an encrypted event', () => {
 test('a message about the events of several people is not saved', async () => {
   const { store, path } = await declaringStore()
   await store.append([registered('ada', ADA), registered('bob', 'bob'), { entity: 'x', fact: 'f' }])
-  await store.consumers.create('mails', {})
+  await store.consumers.create('mails', {}, { from: 'start' })
   const leases = await store.consumers.receive('mails', { limit: 3, waitMs: 20_000 })
   expect(leases).toHaveLength(3)
   await store.consumers.settle('mails', { park: leases.map(({ lease }) => lease), error: ADA })

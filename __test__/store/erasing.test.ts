@@ -109,7 +109,7 @@ test('nothing is left of a person whose event a consumer handles for ever', {
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append({ entity: PERSON.entity, fact: 'registered' })
-  await store.consume('mails', {}, () => new Promise(() => {}))
+  await store.consume('mails', {}, () => new Promise(() => {}), { from: 'start' })
   const state = join(folder, 'state')
   while (!existsSync(state) || found(state).length === 0) await wait(50)
   await store.delete(PERSON.entity)
@@ -121,7 +121,7 @@ test('nothing is left of a person whose event a consumer handles for ever', {
   await store.close()
   const again = await openStore(folder)
   const next = new Promise((resolve) => {
-    void again.consume('mails', {}, ({ fact }) => resolve(fact))
+    void again.consume('mails', {}, ({ fact }) => resolve(fact), { from: 'start' })
   })
   expect(await next).toBe('back')
 })

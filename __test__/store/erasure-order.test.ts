@@ -42,7 +42,8 @@ const READS: Record<string, (store: Store) => Promise<unknown>> = {
   'latest()': (store) => store.latest('e'),
   'event()': (store) => store.event(COUNT),
   'a query': (store) => store.query({ fact: 'erased' }).toArray(),
-  'a consumer': async (store) => (await store.consume('c', { fact: 'erased' }, () => {})).upTo(),
+  'a consumer': async (store) =>
+    (await store.consume('c', { fact: 'erased' }, () => {}, { from: 'start' })).upTo(),
   'a fold that does not decrypt': (store) =>
     store.load({ ...secrets, name: 'plain', decrypt: false }, 'e'),
   'a load from a snapshot': async (store) => expect((await store.load(secrets, 'e')).state).toBe(0),

@@ -235,7 +235,7 @@ test("a consumer's plaintext error and its dead letter are reasons", async () =>
   const open = await releases()
   await (await open(BY_ENTITY)).append(shipped('a'))
   const keyless = await open()
-  await keyless.consumers.create('mailer', {})
+  await keyless.consumers.create('mailer', {}, { from: 'start' })
   await keyless.consumers.receive('mailer')
   await keyless.consumers.settle('mailer', { park: [0], error: 'Lane 1' })
   await expect.poll(() => keyless.consumers.parked('mailer').toArray()).toHaveLength(1)

@@ -17,7 +17,7 @@ import { eventually } from '../server/servers.js'
 allowWarnings('TETRALOG_EVENTS_MISSED')
 
 const HOUR = 3_600_000
-const QUIET = { onRetry() {}, onParked() {} }
+const QUIET = { from: 'start', onRetry() {}, onParked() {} } as const
 const KINDS = [
   ['a handler', QUIET],
   ['a worker', { ...QUIET, distribute: true, leaseMs: 60_000, concurrency: 16 }],
@@ -32,7 +32,10 @@ describe.each(KINDS)('%s', (_, kind) => {
     await store.append([...many('bad', 5000), ...many('good', 10)])
     let good = 0
     const handler = (event: RecordedEvent) => (isBad(event) ? Promise.reject('no') : good++)
-    await store.consume('c', {}, handler, { ...kind, retryDelayMs: [HOUR, 8760 * HOUR] })
+    await store.consume('c', {}, handler, {
+      ...kind,
+      retryDelayMs: [HOUR, 8760 * HOUR],
+    })
     await eventually(() => expect(good).toBe(10))
     await eventually(async () =>
       expect(await store.consumers.get('c')).toMatchObject({
@@ -48,7 +51,11 @@ describe.each(KINDS)('%s', (_, kind) => {
     await store.append([...many('bad', 3), ...many('good', 1)])
     const handler = (event: RecordedEvent) => isBad(event) && Promise.reject('no')
     await (
-      await store.consume('c', {}, handler, { ...kind, attempts: 3, retryDelayMs: [200, 200] })
+      await store.consume('c', {}, handler, {
+        ...kind,
+        attempts: 3,
+        retryDelayMs: [200, 200],
+      })
     ).upTo()
     expect(await store.consumers.parked('c').count()).toBe(3)
   })
@@ -86,7 +93,10 @@ describe.each(KINDS)('%s', (_, kind) => {
         if (position === 0 && +time.now < 2 * HOUR) throw new RetryLater(HOUR)
         if (position === 2 && +time.now === 0) throw new RetryLater(new Date(3 * HOUR))
       }
-      const consumer = await store.consume('c', {}, handler, { ...kind, attempts: 1 })
+      const consumer = await store.consume('c', {}, handler, {
+        ...kind,
+        attempts: 1,
+      })
       await eventually(async () => expect((await store.consumers.get('c'))?.position).toBe(2))
       for (const _ of [1, 2, 3]) await time.advance(HOUR)
       await consumer.upTo()
@@ -104,7 +114,7 @@ test('RetryLater refuses what is no time, and its delay outlasts a restart', asy
   const handler = ({ position }: RecordedEvent) =>
     handled.push(position) === 1 && Promise.reject(new RetryLater(HOUR))
   for (const last of [1, 2]) {
-    await using _ = await store.consume('c', {}, handler, { retryDelayMs: [1, 1] })
+    await using _ = await store.consume('c', {}, handler, { from: 'start', retryDelayMs: [1, 1] })
     await eventually(() => expect(handled).toContain(last))
     if (last === 1) await store.append(many('b', 1))
   }
@@ -224,7 +234,7 @@ testOfWriter(
     await using store = await Store.memory({ time })
     const { consumers } = store
     await store.append(many('a', 20))
-    await consumers.create('c', {}, { attempts: 3, retryDelayMs: [1, 1] })
+    await consumers.create('c', {}, { from: 'start', attempts: 3, retryDelayMs: [1, 1] })
     const leasesOf = async (worker: string, limit: number) =>
       (await consumers.receive('c', { worker, limit })).map(({ lease }) => lease)
     for (let done = 0; done < 20; done++) {
@@ -281,7 +291,7 @@ describe('more waiting keys than stay in memory', () => {
     await store.consumers.skip('c', 'bad:1')
     expect(await store.consumers.retry('c', 'bad:2')).toBe(1)
     expect(await store.consumers.get('c')).toMatchObject({ parked: KEYS - 2, unfinished: 2 })
-    const consumer = await store.consume('c', {}, handler)
+    const consumer = await store.consume('c', {}, handler, { from: 'start' })
     await store.consumers.skip('c', 'bad:3')
     expect(await store.consumers.retry('c')).toBe(KEYS - 3)
     await consumer.upTo()
@@ -302,7 +312,7 @@ describe('more waiting keys than stay in memory', () => {
       let [failed, handled] = [0, 0]
       const handler = ({ fact }: RecordedEvent) =>
         fact === 'broken' ? ++failed && Promise.reject(new RetryLater(HOUR)) : handled++
-      const consumer = await store.consume('c', {}, handler)
+      const consumer = await store.consume('c', {}, handler, { from: 'start' })
       await eventually(() => expect([failed, consumer.position]).toEqual([KEYS, 2 * KEYS - 1]))
       await time.advance(1000)
       await store.delete({ fact: 'broken' })
@@ -324,7 +334,9 @@ describe('more waiting keys than stay in memory', () => {
     await eventually(() => expect(failing.position).toBe(KEYS - 1))
     await failing.close()
     let handled = 0
-    await (await store.consume('c', {}, () => handled++, { retryDelayMs: [10, 100] })).upTo()
+    await (
+      await store.consume('c', {}, () => handled++, { from: 'start', retryDelayMs: [10, 100] })
+    ).upTo()
     expect(handled).toBe(KEYS)
   })
 
@@ -332,7 +344,7 @@ describe('more waiting keys than stay in memory', () => {
     const time = manualTime()
     await using store = await Store.memory({ time })
     const { consumers } = store
-    await consumers.create('c')
+    await consumers.create('c', {}, { from: 'start' })
     for (const round of ['a', 'b', 'c']) {
       await store.append([...many(round, 700), ...many(round, 700)])
       for (const version of [0, 1]) {
@@ -364,7 +376,7 @@ describe('more waiting keys than stay in memory', () => {
     const folder = temporaryFolder()
     const store = await openStore(folder)
     await store.append(many('a', KEYS))
-    await store.consumers.create('c', {}, { retryDelayMs: [1, 1] })
+    await store.consumers.create('c', {}, { from: 'start', retryDelayMs: [1, 1] })
     const [first, ...rest] = (await store.consumers.receive('c', { limit: KEYS })).map(
       ({ lease }) => lease,
     )
@@ -390,7 +402,7 @@ describe('the lease of a received event', () => {
     await using store = await Store.memory({ time })
     const { consumers } = store
     await store.append(many('a', 1))
-    await consumers.create('c')
+    await consumers.create('c', {}, { from: 'start' })
     const leases = async () => (await consumers.receive('c')).map(({ lease }) => lease)
     const late = await leases()
     await time.advance(31_000)
@@ -406,7 +418,7 @@ describe('the lease of a received event', () => {
     const folder = temporaryFolder()
     const store = await openStore(folder)
     await store.append(many('a', 1))
-    for (const name of ['c', 'other']) await store.consumers.create(name)
+    for (const name of ['c', 'other']) await store.consumers.create(name, {}, { from: 'start' })
     const [{ lease = '' } = {}] = await store.consumers.receive('c')
     await rejectedArgument(
       () => store.consumers.settle('other', { done: [lease] }),
@@ -434,7 +446,7 @@ describe('the lease of a received event', () => {
 test('a settlement with a success is no outage', async () => {
   const store = await memoryStore()
   await store.append(many('a', 40))
-  await store.consumers.create('c', {}, { retryDelayMs: [HOUR, HOUR] })
+  await store.consumers.create('c', {}, { from: 'start', retryDelayMs: [HOUR, HOUR] })
   const [done, ...retry] = (await store.consumers.receive('c', { limit: 30 })).map(
     ({ lease }) => lease,
   )
@@ -448,7 +460,7 @@ test.each(['retry', 'done'])(
   async (list) => {
     const store = await memoryStore()
     await store.append(Array.from({ length: 20 }, () => ({ entity: 'a', fact: 'job' })))
-    await store.consumers.create('c')
+    await store.consumers.create('c', {}, { from: 'start' })
     await store.consumers.receive('c')
     await store.consumers.settle('c', { [list]: [0] })
     await store.retention.set({ name: 'one', match: {}, maxCount: 1 })
@@ -460,15 +472,15 @@ test.each(['retry', 'done'])(
 test('while workers are attached, create() keeps their options, and refuses another definition', async () => {
   const store = await memoryStore()
   const job = { fact: 'job' }
-  const worker = await store.consume('c', job, () => {}, { distribute: true })
-  await store.consumers.create('c', job, { attempts: 1 })
+  const worker = await store.consume('c', job, () => {}, { from: 'start', distribute: true })
+  await store.consumers.create('c', job, { from: 'start', attempts: 1 })
   for (const [filter, options] of [
     [{}, {}],
     [job, { order: 'none' }],
     [job, { due: {} }],
   ] as const) {
     const refusal = await rejected(
-      () => store.consumers.create('c', filter, options),
+      () => store.consumers.create('c', filter, { from: 'start', ...options }),
       'ERR_CONSUMER_RUNNING',
     )
     expect(refusal.message).toContain('has workers')
@@ -476,6 +488,6 @@ test('while workers are attached, create() keeps their options, and refuses anot
   const workers = [{ pid: process.pid, failing: false }]
   expect(await store.consumers.get('c')).toMatchObject({ pull: { attempts: 10 }, workers })
   await worker.close()
-  await store.consumers.create('c', {}, { attempts: 1 })
+  await store.consumers.create('c', {}, { from: 'start', attempts: 1 })
   expect(await store.consumers.get('c')).toMatchObject({ pull: { attempts: 1 }, workers: [] })
 })

@@ -12,7 +12,7 @@ test.each<[string, (store: Store) => unknown]>([
   ['a condition', (store) => store.append({ entity, fact }, { unless: { match } })],
   ['a subscription', (store) => store.subscribe(match).close()],
   ['a load', (store) => store.load({ initial: () => 0, apply: (count) => count + 1 }, [match])],
-  ['a pull consumer', (store) => store.consumers.create('c', match)],
+  ['a pull consumer', (store) => store.consumers.create('c', match, { from: 'start' })],
   ['a deletion', (store) => store.delete(match)],
   ['a rule', (store) => store.retention.set({ name: 'r', match, maxAgeMs: 86_400_000 })],
 ])('%s warns if it lacks the stored name of a field that upcast renames', async (_, use) => {

@@ -68,17 +68,18 @@ describe.each([...GLOBS, ['a list of ids', IDS] as [string, Filter]])('%s', (_, 
     async (by) => {
       const store = await shop()
       const options = { order: by, attempts: 1, onRetry() {}, onParked() {} }
-      const failing = await store.consume(
-        'c',
-        match,
-        () => Promise.reject(new Error('no')),
-        options,
-      )
+      const failing = await store.consume('c', match, () => Promise.reject(new Error('no')), {
+        from: 'start',
+        ...options,
+      })
       await failing.upTo()
       await failing.close()
       await store.consumers.retry('c')
       const handled: number[] = []
-      await store.consume('c', match, ({ position }) => void handled.push(position), options)
+      await store.consume('c', match, ({ position }) => void handled.push(position), {
+        from: 'start',
+        ...options,
+      })
       await expect.poll(() => handled, { timeout: 20_000 }).toEqual([0, 2])
     },
   )

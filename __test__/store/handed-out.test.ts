@@ -36,7 +36,7 @@ describe('each attempt at an event gets it as it is stored', () => {
         spoil(event)
         if (attempt < 3) throw new Error('down')
       },
-      { retryDelayMs: [1, 1], onRetry: ({ event }) => spoil(event) },
+      { from: 'start', retryDelayMs: [1, 1], onRetry: ({ event }) => spoil(event) },
     )
     await consumer.upTo()
     expect(seen).toHaveLength(5)
@@ -147,7 +147,14 @@ describe('callbacks run in the async context of the call that they were passed t
           await turn()
           if (isDown || attempt === 1) throw new Error('down')
         },
-        { attempts: 2, retryDelayMs: [1, 1], onRetry: note, onParked: note, onPaused: note },
+        {
+          from: 'start',
+          attempts: 2,
+          retryDelayMs: [1, 1],
+          onRetry: note,
+          onParked: note,
+          onPaused: note,
+        },
       ),
     )
     await context.run('append()', () => store.append([...eventsOf('a', 2), ...eventsOf('b', 1)]))

@@ -15,9 +15,13 @@ const modeOf = (path: string) => statSync(path).mode & 0o777
 test('the export of a whole store names what it lacks', async () => {
   const { store, path } = await declaringStore()
   await store.append(eventsOf('b', 1))
-  await store.consumers.create('later', { entity: 'b' }, { due: { afterMs: 86_400_000 } })
+  await store.consumers.create(
+    'later',
+    { entity: 'b' },
+    { from: 'start', due: { afterMs: 86_400_000 } },
+  )
   await store.consumers.receive('later')
-  await store.consumers.create('mail', { entity: 'b' })
+  await store.consumers.create('mail', { entity: 'b' }, { from: 'start' })
   const leases = await store.consumers.receive('mail', { waitMs: 20_000 })
   await store.consumers.settle('mail', { park: leases.map(({ lease }) => lease) })
   await expect

@@ -38,9 +38,14 @@ test('what follows the log shows its place, and whether it is closed', async () 
   const filter = { fact: 'placed' }
   const subscription = store.subscribe(filter, { from: 'now' })
   const projection = store.project(fold, filter)
-  const consumer = await store.consume('mails', filter, (_, delivery) => {
-    expect(inOneLine(delivery)).toBe("Delivery { consumer: 'mails', position: 0, attempt: 1 }")
-  })
+  const consumer = await store.consume(
+    'mails',
+    filter,
+    (_, delivery) => {
+      expect(inOneLine(delivery)).toBe("Delivery { consumer: 'mails', position: 0, attempt: 1 }")
+    },
+    { from: 'start' },
+  )
   await Promise.all([projection.upTo(), consumer.upTo()])
   const followers = { subscription, projection, consumer }
   const shown = () => Object.values(followers).map(inOneLine)

@@ -18,7 +18,7 @@ allowFilesLeft()
 const EMAIL = 'ada@example.org'
 const PLACED = { entity: 'order:1', fact: 'placed', payload: { email: EMAIL } }
 const ORDERS = { fact: 'placed' }
-const QUIET = { onParked() {} }
+const QUIET = { from: 'start', onParked() {} } as const
 
 function bounce({ payload }: RecordedEvent): never {
   throw new PermanentError(`${(payload as { email: string }).email} bounces`)
@@ -177,7 +177,7 @@ test.each(['model', 'snapshot'] as const)(
 
 test('a consumer that is starting when the compaction asks it repeats no event', async () => {
   const store = await openStore(temporaryFolder())
-  await (await store.consume('mails', ORDERS, () => {})).close()
+  await (await store.consume('mails', ORDERS, () => {}, { from: 'start' })).close()
   await store.append([{ entity: 'other', fact: 'noted' }, PLACED])
   await store.delete('other')
   const { writer, owners } = embeddedContextOf(store)
@@ -198,7 +198,7 @@ test('a consumer that is starting when the compaction asks it repeats no event',
     await handled.promise
     return reply
   })
-  const starting = store.consume('mails', ORDERS, handler)
+  const starting = store.consume('mails', ORDERS, handler, { from: 'start' })
   await saving.promise
   await store.compact()
   await (await starting).upTo()
@@ -218,7 +218,8 @@ test('the consumers of a frozen process are asked at the same time', { tags: 'sl
       request.to === 'passDeleted' ? sleep(1500) : own.ask?.(request)
     return call(declared, given, { ...own, ask } as never)
   })
-  for (const name of ['a', 'b', 'c']) await client.consume(name, ORDERS, () => {})
+  for (const name of ['a', 'b', 'c'])
+    await client.consume(name, ORDERS, () => {}, { from: 'start' })
   await store.append(PLACED)
   const { owners } = embeddedContextOf(store)
   const [ask, overrule] = [vi.spyOn(owners, 'ask'), vi.spyOn(owners, 'overrule')]
@@ -232,13 +233,18 @@ async function overruledConsumer() {
   const store = await openStore(temporaryFolder())
   const [started, released] = [gate(), gate()]
   const steps: string[] = []
-  const consumer = await store.consume('mails', ORDERS, async (_, { append, signal }) => {
-    signal.addEventListener('abort', () => steps.push('aborted'))
-    started.resolve()
-    await released.promise
-    await append({ entity: 'mail:1', fact: 'sent' })
-    steps.push('handled')
-  })
+  const consumer = await store.consume(
+    'mails',
+    ORDERS,
+    async (_, { append, signal }) => {
+      signal.addEventListener('abort', () => steps.push('aborted'))
+      started.resolve()
+      await released.promise
+      await append({ entity: 'mail:1', fact: 'sent' })
+      steps.push('handled')
+    },
+    { from: 'start' },
+  )
   await store.append(PLACED)
   await started.promise
   // An owner that does not reply is overruled.

@@ -120,12 +120,17 @@ describe('opening', () => {
     await store.append({ entity: 'a', fact: 'f' })
     let finish = (): void => {}
     const begun = new Promise<void>((resolve) => {
-      void store.consume('c', {}, () => {
-        resolve()
-        return new Promise<void>((done) => {
-          finish = done
-        })
-      })
+      void store.consume(
+        'c',
+        {},
+        () => {
+          resolve()
+          return new Promise<void>((done) => {
+            finish = done
+          })
+        },
+        { from: 'start' },
+      )
     })
     await begun
     const closing = store.close()

@@ -179,12 +179,10 @@ describe('a consumer with lineage', () => {
   ) {
     const store = await storeWith(metadata)
     const options = { lineage, attempts: 1, onExhausted: 'stop' } as const
-    const consumer = await store.consume(
-      'c',
-      { entity: 'e' },
-      (_, delivery) => handle(delivery),
-      options,
-    )
+    const consumer = await store.consume('c', { entity: 'e' }, (_, delivery) => handle(delivery), {
+      from: 'start',
+      ...options,
+    })
     await consumer.upTo()
     return store.all({ after: 0 }).toArray()
   }

@@ -56,7 +56,7 @@ describe('a filter', () => {
     const store = await storeOfAuthors()
     const { filters } = store.query({ payload: { author: BOB } })
     expect(await store.query(JSON.parse(JSON.stringify(filters))).count()).toBe(1)
-    await store.consumers.create('of bob', filters)
+    await store.consumers.create('of bob', filters, { from: 'start' })
     const leases = await store.consumers.receive('of bob', { waitMs: 10_000 })
     expect(leases.map(({ event }) => event.entity)).toEqual([`${BOB}`])
     await store.append([1, 2].map(() => written(`{"author":${ADA}}`, `${BOB}`)))

@@ -48,7 +48,7 @@ test('a consumer tries again when the time has come', async () => {
       attempts.push(attempt)
       if (attempt === 1) throw new Error('not yet')
     },
-    { retryDelayMs: [3_600_000, 3_600_000], onRetry: () => onRetry() },
+    { from: 'start', retryDelayMs: [3_600_000, 3_600_000], onRetry: () => onRetry() },
   )
   await failed
   time.advance(4_000_000)
@@ -88,7 +88,7 @@ describe('one long step does all that falls due', () => {
         if (entity === 'a') return fail()
         await append({ entity, fact: 'answered' })
       },
-      options,
+      { from: 'start', ...options },
     )
     // Another consumer answers that, and fails too.
     let answers = 0
@@ -98,7 +98,7 @@ describe('one long step does all that falls due', () => {
       () => {
         if (++answers % 3 !== 0) throw down
       },
-      { onRetry() {} },
+      { from: 'start', onRetry() {} },
     )
     await time.advance(HOUR_MS)
     expect(attempts).toEqual({ a: 12, b: 1, c: 1 })
@@ -122,12 +122,17 @@ describe('one long step does all that falls due', () => {
     const handler = () => {
       if (++calls < 100) throw down
     }
-    await store.consume('c', { entity: ['a', 'b'] }, handler, { onRetry() {} })
+    await store.consume('c', { entity: ['a', 'b'] }, handler, { from: 'start', onRetry() {} })
     const handled: string[] = []
-    const hanging = await other.consume('d', {}, ({ entity }) => {
-      handled.push(entity)
-      return entity === 'a' ? new Promise(() => {}) : undefined
-    })
+    const hanging = await other.consume(
+      'd',
+      {},
+      ({ entity }) => {
+        handled.push(entity)
+        return entity === 'a' ? new Promise(() => {}) : undefined
+      },
+      { from: 'start' },
+    )
     await time.advance(30 * 24 * HOUR_MS)
     expect(await store.consumers.get('c')).toMatchObject({ paused: false, lag: 0 })
     expect(calls).toBe(101)

@@ -18,7 +18,9 @@ test('a consumer that stood still tells how many, and warns once', async () => {
   const store = await memoryStore()
   const handled: number[] = []
   const start = () =>
-    store.consume('c', { fact: 'placed' }, ({ position }) => void handled.push(position))
+    store.consume('c', { fact: 'placed' }, ({ position }) => void handled.push(position), {
+      from: 'start',
+    })
   await store.append({ entity: 'first', fact: 'placed' })
   const before = await start()
   await before.upTo()
@@ -63,7 +65,7 @@ test('a new consumer knows what it never gets, and that is no warning', async ()
   await store.append(orders)
   await store.retention.set(keepOne)
   const warnings = await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
-    await (await store.consume('new', {}, () => {})).upTo()
+    await (await store.consume('new', {}, () => {}, { from: 'start' })).upTo()
     // In the background it could hide the next events before the consumer has them.
     await store.retention.delete(keepOne.name)
     await store.append(orders)
@@ -142,7 +144,10 @@ test('a timer counts as missed although a compaction has kept no record of its e
   await store.append(
     delays.map((ms) => ({ ...order(0), payload: { at: time.now.getTime() + ms } })),
   )
-  const consumer = await store.consume('c', {}, () => {}, { due: { at: 'payload.at' } })
+  const consumer = await store.consume('c', {}, () => {}, {
+    from: 'start',
+    due: { at: 'payload.at' },
+  })
   await consumer.upTo()
   await store.retention.set(keepOne)
   await store.compact()
@@ -163,7 +168,7 @@ test('a parked event of an unordered consumer counts as missed without such a re
       if (position === 2) throw new Error('not now')
       handled.add(position)
     },
-    { order: 'none', attempts: 1, onParked() {} },
+    { from: 'start', order: 'none', attempts: 1, onParked() {} },
   )
   await consumer.upTo()
   await store.retention.set(keepOne)

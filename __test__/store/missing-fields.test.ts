@@ -68,7 +68,11 @@ describe('by default', () => {
     const store = await openStore(await renamed('b'), { schemas: { b: schemas.held as never } })
     const seen: unknown[] = []
     const warnings = await warningsOf(WARNING, async () => {
-      await (await store.consume('mail', {}, (event) => void seen.push(seatsOf(event)))).upTo()
+      await (
+        await store.consume('mail', {}, (event) => void seen.push(seatsOf(event)), {
+          from: 'start',
+        })
+      ).upTo()
     })
     expect([seen, warnings.length]).toEqual([[1, undefined, 2], 1])
   })
@@ -160,12 +164,14 @@ describe("with onMissingField: 'fail'", () => {
       const handler = (event: RecordedEvent) => void seen.push(seatsOf(event))
       const old = await openStore(path, STRICT)
       const onRetry = (failure: Failure) => void failures.push(failure)
-      await old.consume('mail', {}, handler, { ...options, attempts: 1, onRetry })
+      await old.consume('mail', {}, handler, { from: 'start', ...options, attempts: 1, onRetry })
       await expect.poll(() => failures.length, { timeout: 20_000 }).toBeGreaterThan(1)
       expect([seen, failures[1]]).toMatchObject([[1], { attempt: 1, error: { code: ERROR } }])
       await old.close()
       const next = await openStore(path, { ...STRICT, upcast: toSeats })
-      await (await next.consume('mail', {}, handler, { ...options, attempts: 1 })).upTo()
+      await (
+        await next.consume('mail', {}, handler, { from: 'start', ...options, attempts: 1 })
+      ).upTo()
       expect(seen).toEqual([1, 3, 2])
     },
   )
@@ -178,7 +184,7 @@ describe("with onMissingField: 'fail'", () => {
       'orders',
       { entity: 'order:1' },
       (_, { execute }) => execute(taken, 'show:1', () => held({ seats: 1 })),
-      { attempts: 1, onParked: () => expect.unreachable() },
+      { from: 'start', attempts: 1, onParked: () => expect.unreachable() },
     )
     expect(await warning).toMatch(/consumer 'orders' is waiting.*position 1 lacks payload\.seats/)
     expect(await store.head()).toBe(3)
@@ -191,7 +197,7 @@ describe("with onMissingField: 'fail'", () => {
     allowWarnings(WARNING)
     const path = await renamed()
     const old = await openStore(path, STRICT)
-    await old.consumers.create('jobs', {}, { attempts: 1, order: 'none' })
+    await old.consumers.create('jobs', {}, { from: 'start', attempts: 1, order: 'none' })
     const positions: number[] = []
     while (positions.length < 2) {
       const leases = await old.consumers.receive('jobs', { limit: 1, waitMs: 20_000 })
@@ -235,7 +241,7 @@ describe("with onMissingField: 'fail'", () => {
   })
 
   testOfWriter('a scenario fails instead of waiting for its consumer', async () => {
-    const start = (store: Store) => store.consume('mail', {}, () => {})
+    const start = (store: Store) => store.consume('mail', {}, () => {}, { from: 'start' })
     const scenario = given(held({ seats: 1 })).with({ ...STRICT, upcast: () => ({}), start })
     await expect(scenario.appends()).rejects.toMatchObject({ code: ERROR })
   })

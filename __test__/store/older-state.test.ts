@@ -90,7 +90,9 @@ describe('in a protected store', () => {
       expect((await one.verify()).ok).toBe(false)
     }
     await reader.close()
-    await expect(store.consume('payouts', {}, () => {})).rejects.toMatchObject(lost)
+    await expect(store.consume('payouts', {}, () => {}, { from: 'start' })).rejects.toMatchObject(
+      lost,
+    )
     await whileClosed(() => Store.repair(path, { keys }))
     await expect(store.meta.get('frozen')).rejects.toMatchObject(lost)
     await store.meta.set('frozen', true)

@@ -12,7 +12,7 @@ test('a warning tells of a handler that awaits upTo() of its own consumer', asyn
   await store.append(eventsOf('a', 1))
   const warnings: string[] = []
   process.once('warning', ({ message }) => warnings.push(message))
-  const consumer: Consumer = await store.consume('c', {}, () => consumer.upTo())
+  const consumer: Consumer = await store.consume('c', {}, () => consumer.upTo(), { from: 'start' })
   while (warnings.length === 0) {
     time.advance(10_000)
     await setImmediate()
@@ -28,10 +28,15 @@ test('a handler may call upTo() if it does not wait for it, or only for earlier 
   const store = await memoryStore()
   await store.append(eventsOf('a', 2))
   const reached: Promise<void>[] = []
-  const consumer: Consumer = await store.consume('c', {}, async ({ position }) => {
-    reached.push(consumer.upTo())
-    await consumer.upTo(position - 1)
-  })
+  const consumer: Consumer = await store.consume(
+    'c',
+    {},
+    async ({ position }) => {
+      reached.push(consumer.upTo())
+      await consumer.upTo(position - 1)
+    },
+    { from: 'start' },
+  )
   await consumer.upTo()
   expect(await Promise.all(reached)).toHaveLength(2)
 })
@@ -42,11 +47,16 @@ test('a handler can close its own consumer, and its event does not come again', 
   await store.append(eventsOf('a', 2))
   const handled: number[] = []
   const closeAtOnce = async (): Promise<void> => {
-    const consumer: Consumer = await store.consume('c', {}, async (event, { append }) => {
-      await consumer.close()
-      await append({ entity: 'b', fact: 'done' })
-      handled.push(event.position)
-    })
+    const consumer: Consumer = await store.consume(
+      'c',
+      {},
+      async (event, { append }) => {
+        await consumer.close()
+        await append({ entity: 'b', fact: 'done' })
+        handled.push(event.position)
+      },
+      { from: 'start' },
+    )
     await consumer.stopped
   }
   await closeAtOnce()
@@ -58,11 +68,16 @@ test('a store that a handler closes waits for this handler', async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append(eventsOf('a', 1))
-  const consumer = await store.consume('c', {}, async (_event, { append }) => {
-    void store.close()
-    await setImmediate()
-    await append({ entity: 'b', fact: 'done' })
-  })
+  const consumer = await store.consume(
+    'c',
+    {},
+    async (_event, { append }) => {
+      void store.close()
+      await setImmediate()
+      await append({ entity: 'b', fact: 'done' })
+    },
+    { from: 'start' },
+  )
   await consumer.stopped
   await store.close()
   const again = await openStore(folder)
@@ -75,11 +90,16 @@ test('a handler can decide on the entity of its event, and compact the store', a
   await store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])
   await store.delete('b')
   const count: Fold<number> = { initial: () => 0, apply: (sum) => sum + 1 }
-  const consumer = await store.consume('c', { fact: 'f0' }, async ({ entity }, { execute }) => {
-    await store.execute(count, entity, () => ({ fact: 'one' }))
-    await execute(count, entity, () => ({ fact: 'two' }))
-    await store.compact()
-  })
+  const consumer = await store.consume(
+    'c',
+    { fact: 'f0' },
+    async ({ entity }, { execute }) => {
+      await store.execute(count, entity, () => ({ fact: 'one' }))
+      await execute(count, entity, () => ({ fact: 'two' }))
+      await store.compact()
+    },
+    { from: 'start' },
+  )
   await consumer.upTo()
   expect(await store.version('a')).toBe(2)
 })

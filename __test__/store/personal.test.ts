@@ -35,8 +35,11 @@ describe('an event of a declared fact', () => {
     const { store, path } = await declaringStore()
     await store.append([registered('a', SECRET), { entity: 'x', fact: 'invited' }])
     await store.execute(count, 'b', () => ({ fact: 'registered', payload: { email: SECRET } }))
-    const handler = await store.consume('c', { fact: 'invited' }, (_, { append }) =>
-      append(registered('c', SECRET)),
+    const handler = await store.consume(
+      'c',
+      { fact: 'invited' },
+      (_, { append }) => append(registered('c', SECRET)),
+      { from: 'start' },
     )
     await handler.upTo()
     await store.import(Readable.from(JSON.stringify(registered('d', SECRET))))

@@ -105,7 +105,7 @@ test('a consumer that begins now gets what is appended while it starts', async (
   const resetting = store.consumers.reset('c', { from: 'now' })
   store.appendSync(eventsOf('a', 1))
   await resetting
-  await (await store.consume('c', {}, handler)).upTo()
+  await (await store.consume('c', {}, handler, { from: 'start' })).upTo()
   expect(handled).toEqual([2, 3])
 })
 
@@ -193,7 +193,7 @@ class Job implements Follower {
       this.got.push(position)
       return position % 64 === 0 ? turn() : undefined
     }
-    this.#consumer = await store.consume('job', {}, handler, { order: 'log' })
+    this.#consumer = await store.consume('job', {}, handler, { from: 'start', order: 'log' })
   }
 
   async stop(): Promise<void> {

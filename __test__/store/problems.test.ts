@@ -10,7 +10,7 @@ import { memoryDatabase } from '../sql/databases.js'
 
 const PLACED = { entity: 'order:1', fact: 'placed' }
 const DAY_MS = 86_400_000
-const QUIET = { onRetry() {}, onParked() {}, retryDelayMs: [5, 20] } as const
+const QUIET = { from: 'start', onRetry() {}, onParked() {}, retryDelayMs: [5, 20] } as const
 
 const listed = async (store: Store) =>
   (await store.problems()).map(({ code, name }) => [code, name].join(' ').trim())
@@ -20,7 +20,7 @@ test('a store in use has no problems, and a closed one rejects', async () => {
   const store = await memoryStore()
   expect(await store.problems()).toEqual([])
   await store.append(PLACED)
-  await (await store.consume('mailer', {}, () => {})).upTo()
+  await (await store.consume('mailer', {}, () => {}, { from: 'start' })).upTo()
   await store.project({ name: 'count', initial: () => 0, apply: (n) => n + 1 }).upTo()
   expect(await store.problems()).toEqual([])
   await store.close()
@@ -30,7 +30,7 @@ test('a store in use has no problems, and a closed one rejects', async () => {
 describe('a consumer', () => {
   test('that was closed is a problem only while events wait for it', async () => {
     const store = await memoryStore()
-    const start = () => store.consume('mailer', { fact: 'placed' }, () => {})
+    const start = () => store.consume('mailer', { fact: 'placed' }, () => {}, { from: 'start' })
     await (await start()).close()
     await store.append({ ...PLACED, fact: 'paid' })
     expect(await listed(store)).toEqual([])
@@ -44,7 +44,10 @@ describe('a consumer', () => {
     const time = manualTime(new Date('2026-01-01'))
     await using store = await Store.memory({ time })
     await store.append(PLACED)
-    const timers = await store.consume('timers', {}, () => {}, { due: { afterMs: 1000 } })
+    const timers = await store.consume('timers', {}, () => {}, {
+      from: 'start',
+      due: { afterMs: 1000 },
+    })
     await timers.upTo()
     await timers.close()
     expect(await listed(store)).toEqual([])

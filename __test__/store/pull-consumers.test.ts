@@ -16,7 +16,7 @@ async function pulled(entities: string, options?: PullOptions, given?: Store) {
   const store = given ?? (await memoryStore())
   const { consumers } = store
   await store.append(jobs(entities))
-  await consumers.create('c', { fact: 'job' }, options)
+  await consumers.create('c', { fact: 'job' }, { from: 'start', ...options })
   const receive = async (limit = 100) => shown(await consumers.receive('c', { limit }))
   return { store, consumers, receive, settle: consumers.settle.bind(consumers, 'c') }
 }
@@ -248,7 +248,11 @@ test('close() finishes an earlier settle() and create()', async () => {
   const folder = temporaryFolder()
   const { store, consumers, receive, settle } = await pulled('aa', {}, await openStore(folder))
   await receive()
-  const calls = [store.append(jobs('a')), settle({ done: [0] }), consumers.create('d', {})]
+  const calls = [
+    store.append(jobs('a')),
+    settle({ done: [0] }),
+    consumers.create('d', {}, { from: 'start' }),
+  ]
   await Promise.all([store.close(), ...calls])
   const again = (await openStore(folder)).consumers
   expect([shown(await again.receive('c')), shown(await again.receive('d'))]).toEqual(['1#1', '0#1'])
@@ -257,12 +261,12 @@ test('close() finishes an earlier settle() and create()', async () => {
 test('create() again keeps the checkpoint; reset() and delete() work while receivers wait', async () => {
   const { consumers, receive, settle } = await pulled('a')
   await receive()
-  await consumers.create('c', { fact: 'job' })
+  await consumers.create('c', { fact: 'job' }, { from: 'start' })
   expect(await receive()).toBe('')
   await settle({ done: [0] })
   const waiting = consumers.receive('c', { waitMs: 60_000 })
   const pull = { order: 'none', attempts: 3, leaseMs: 90_000, metadata: { $bytes: 'ff' } } as const
-  await consumers.create('c', { fact: 'job' }, pull)
+  await consumers.create('c', { fact: 'job' }, { from: 'start', ...pull })
   expect(await receive()).toBe('')
   await consumers.reset('c', { from: 'start' })
   expect(shown(await waiting)).toBe('0#1')
@@ -317,11 +321,17 @@ test('wrong options and names are refused', async () => {
   const { store, consumers } = await pulled('a')
   await rejectedArgument(() => consumers.receive('c', { limit: 0 }), 'options.limit')
   await rejectedArgument(() => consumers.receive('c', { waitMs: 1e9 }), 'options.waitMs')
-  await rejectedArgument(() => consumers.create('d', {}, { leaseMs: 0 }), 'options.leaseMs')
-  await rejectedArgument(() => consumers.create('d', {}, { metadata: 1n }), 'options.metadata')
+  await rejectedArgument(
+    () => consumers.create('d', {}, { from: 'start', leaseMs: 0 }),
+    'options.leaseMs',
+  )
+  await rejectedArgument(
+    () => consumers.create('d', {}, { from: 'start', metadata: 1n }),
+    'options.metadata',
+  )
   await rejected(() => consumers.create('d', {}, { from: 99 }), 'ERR_POSITION_AHEAD')
   await rejectedArgument(() => consumers.settle('d', {}), 'name')
-  await store.consume('handled', {}, () => {})
+  await store.consume('handled', {}, () => {}, { from: 'start' })
   await rejectedArgument(() => consumers.receive('handled'), 'name')
-  await rejected(() => consumers.create('handled'), 'ERR_CONSUMER_RUNNING')
+  await rejected(() => consumers.create('handled', {}, { from: 'start' }), 'ERR_CONSUMER_RUNNING')
 })

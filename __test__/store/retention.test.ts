@@ -119,7 +119,9 @@ describe('store.retention', () => {
       const set = store.retention.set({ name: 'long', match, maxCount: 1 })
       await expect(set).rejects.toMatchObject(refused)
       expect(await store.retention.list().count()).toBe(0)
-      await expect(store.consume('long', match, () => {})).rejects.toMatchObject(refused)
+      await expect(store.consume('long', match, () => {}, { from: 'start' })).rejects.toMatchObject(
+        refused,
+      )
       expect(await store.consumers.list().count()).toBe(0)
     },
   )

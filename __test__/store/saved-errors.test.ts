@@ -23,11 +23,12 @@ const fail = () => {
 
 /** Each runs one attempt at the job, and saves its error. */
 const RUNNERS: Record<string, (store: Store, attempt: () => Promise<void>) => Promise<unknown>> = {
-  handler: async (store, attempt) => (await store.consume('c', JOB, attempt)).upTo(),
+  handler: async (store, attempt) =>
+    (await store.consume('c', JOB, attempt, { from: 'start' })).upTo(),
   worker: async (store, attempt) =>
-    (await store.consume('c', JOB, attempt, { distribute: true })).upTo(),
+    (await store.consume('c', JOB, attempt, { from: 'start', distribute: true })).upTo(),
   async 'pull consumer'(store, attempt) {
-    await store.consumers.create('c', JOB)
+    await store.consumers.create('c', JOB, { from: 'start' })
     const park = (await store.consumers.receive('c', { waitMs: 20_000 })).map(({ lease }) => lease)
     await attempt().catch((error: Error) => store.consumers.settle('c', { park, error }))
   },
@@ -185,7 +186,13 @@ describe.each([
         throw new PermanentError(quotes.join())
       }
       const warnings = await warningsOf(FAILED, async () =>
-        (await store.consume('c', { fact: 'job' }, handler, { distribute, concurrency: 3 })).upTo(),
+        (
+          await store.consume('c', { fact: 'job' }, handler, {
+            from: 'start',
+            distribute,
+            concurrency: 3,
+          })
+        ).upTo(),
       )
       expect(warnings).toEqual([expect.stringMatching(/is withheld/)])
       const errors = async () =>
@@ -202,9 +209,9 @@ test('only a store with encryption enables an AsyncLocalStorage', async () => {
   const [plain, { store }] = [await openStore(temporaryFolder()), await encryptingStore()]
   using run = vi.spyOn(AsyncLocalStorage.prototype, 'run')
   await Promise.all([plain.append(JOB), store.append(JOB)])
-  await (await plain.consume('c', JOB, async () => {})).upTo()
+  await (await plain.consume('c', JOB, async () => {}, { from: 'start' })).upTo()
   expect(run).not.toHaveBeenCalled()
-  await (await store.consume('c', JOB, async () => {})).upTo()
+  await (await store.consume('c', JOB, async () => {}, { from: 'start' })).upTo()
   expect(run).toHaveBeenCalled()
 })
 
@@ -213,10 +220,15 @@ test('a read in the context of an earlier attempt counts for the running one', a
   await store.append([secretOf('ada', ADA), JOB, secretOf('bob', 1, 'job')])
   const asked = barrier(2)
   let reading: Promise<unknown> | undefined
-  const consumer = await store.consume('c', JOB, async () => {
-    if (reading) throw new PermanentError(`${await asked().then(() => reading)}`)
-    reading = asked().then(async () => (await store.event(0))?.payload)
-  })
+  const consumer = await store.consume(
+    'c',
+    JOB,
+    async () => {
+      if (reading) throw new PermanentError(`${await asked().then(() => reading)}`)
+      reading = asked().then(async () => (await store.event(0))?.payload)
+    },
+    { from: 'start' },
+  )
   await consumer.upTo()
   expect(await errorOf(store)).toBe(ADA)
   await store.erase('ada')
@@ -228,12 +240,17 @@ test("data that a projection's state gains during an attempt counts", async () =
   await store.append(secretOf('bob', 1, 'job'))
   const apply = (all: unknown[], { payload }: RecordedEvent) => void all.push(payload)
   const projection = store.project({ initial: (): unknown[] => [], apply }, { entity: 'e' })
-  const consumer = await store.consume('c', JOB, async () => {
-    const state = await projection.upTo()
-    await store.append(secretOf('ada', ADA))
-    await eventually(() => expect(state).toHaveLength(1))
-    throw new PermanentError(`${state}`)
-  })
+  const consumer = await store.consume(
+    'c',
+    JOB,
+    async () => {
+      const state = await projection.upTo()
+      await store.append(secretOf('ada', ADA))
+      await eventually(() => expect(state).toHaveLength(1))
+      throw new PermanentError(`${state}`)
+    },
+    { from: 'start' },
+  )
   await consumer.upTo()
   expect(await errorOf(store)).toBe(ADA)
   await store.erase('ada')
@@ -288,7 +305,7 @@ test('the error at the event of an erasure is readable, also after the call is r
   const { store } = await encryptingStore()
   await store.append(secretOf('bob'))
   await store.event(0)
-  const consumer = await store.consume('c', JOB, fail)
+  const consumer = await store.consume('c', JOB, fail, { from: 'start' })
   await store.erase('bob', { append: JOB })
   await consumer.upTo()
   await store.erase('bob')
@@ -299,7 +316,7 @@ test('without its vault, a consumer continues and saves no message', async () =>
   const { store, vault } = await encryptingStore()
   await store.append(JOB)
   await vault.close()
-  await (await store.consume('c', JOB, fail)).upTo()
+  await (await store.consume('c', JOB, fail, { from: 'start' })).upTo()
   expect(await errorOf(store)).toMatch(/was not saved/)
 })
 

@@ -182,7 +182,7 @@ test('what a handler, a command and a deletion append is checked', async () => {
     'job',
     {},
     (event, { append }) => append({ entity: event.entity, ...wrong }),
-    { attempts: 1, onParked: ({ error }) => errors.push(error) },
+    { from: 'start', attempts: 1, onParked: ({ error }) => errors.push(error) },
   )
   await consumer.upTo()
   expect(errors).toMatchObject([{ argument }])

@@ -260,7 +260,7 @@ describe('a search that could be wrong is refused', () => {
   ])('like %j', async (filter, message) => {
     const { store } = await declaringStore()
     await expectRefused(
-      [...usesOf(store, filter), () => store.consume('c', filter, () => {})],
+      [...usesOf(store, filter), () => store.consume('c', filter, () => {}, { from: 'start' })],
       message,
     )
     expect(await store.query({ fact: 'invited', payload: { email: ADA } }).count()).toBe(0)
@@ -271,8 +271,8 @@ describe('a search that could be wrong is refused', () => {
     const match = withEmail(ADA)
     await expectRefused(
       [
-        () => store.consume('c', match, () => {}),
-        () => store.consumers.create('c', match),
+        () => store.consume('c', match, () => {}, { from: 'start' }),
+        () => store.consumers.create('c', match, { from: 'start' }),
         () => store.retention.set({ name: 'r', match, maxCount: 1 }),
         () => store.load({ ...owners, decrypt: false }, [match]),
       ],

@@ -34,10 +34,15 @@ test('no trace has plaintext, a key, or an event that could decrypt itself', asy
     break
   }
   const handled: unknown[] = []
-  await store.consume('mail', {}, ({ payload }) => {
-    handled.push(payload)
-    return payload as never
-  })
+  await store.consume(
+    'mail',
+    {},
+    ({ payload }) => {
+      handled.push(payload)
+      return payload as never
+    },
+    { from: 'start' },
+  )
   await expect.poll(() => handled, { timeout: 20_000 }).toEqual([{ address }])
   await store.signHead()
   await store.backup(temporaryFolder())

@@ -382,7 +382,7 @@ test('a failure at an encrypted event leaves no plaintext in warnings or files',
 
 test("the store's own events are left out", async () => {
   const { store, database } = await filled()
-  await store.consumers.create('jobs')
+  await store.consumers.create('jobs', {}, { from: 'start' })
   await store.consumers.reset('jobs', { from: 'start', again: true })
   await (await counting(store, database)).upTo()
   expect(countsIn(database)).toEqual({ a: 2, b: 1 })

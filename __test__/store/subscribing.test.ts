@@ -124,7 +124,7 @@ test('a place that the log does not have is refused, and named as it was given',
   const ahead = { position: 4, head: 1 }
   await rejected(() => take(store.subscribe({}, from), 1), 'ERR_POSITION_AHEAD', ahead)
   await rejected(() => store.consume('c', {}, () => {}, from), 'ERR_POSITION_AHEAD', ahead)
-  await (await store.consume('c', {}, () => {})).close()
+  await (await store.consume('c', {}, () => {}, { from: 'start' })).close()
   await rejected(() => store.consumers.reset('c', from), 'ERR_POSITION_AHEAD', ahead)
   await rejected(first(foreign), 'ERR_CHECKPOINT_DIVERGED', { position: 1 })
 })

@@ -12,7 +12,7 @@ const METADATA = { entity: '$$order', fact: '$metadata', payload: {} }
 async function storeWithOwnEvents(): Promise<Store> {
   const store = await memoryStore()
   await store.append([{ entity: 'order', fact: 'placed' }, METADATA])
-  await (await store.consume('mails', { fact: 'placed' }, () => {})).close()
+  await (await store.consume('mails', { fact: 'placed' }, () => {}, { from: 'start' })).close()
   await store.consumers.reset('mails', { from: 'start', again: true })
   await store.append({ entity: '$mine', fact: '$own' })
   return store
@@ -39,9 +39,9 @@ test.each<[Filter[], string[]]>([
 
   const handled: string[] = []
   const handle = ({ fact }: RecordedEvent) => void handled.push(fact)
-  await (await store.consume('pushed', filters, handle, { order: 'log' })).upTo()
+  await (await store.consume('pushed', filters, handle, { from: 'start', order: 'log' })).upTo()
   expect(handled).toEqual(expected)
-  await store.consumers.create('pulled', filters, { order: 'none' })
+  await store.consumers.create('pulled', filters, { from: 'start', order: 'none' })
   const leases = await store.consumers.receive('pulled', { waitMs: 10_000 })
   expect(leases.map(({ event }) => event.fact)).toEqual(expected)
 })
@@ -66,7 +66,7 @@ test('a key that is read again after a dead letter passes over any number of the
     handled.push(fact)
   }
   const options = { order: 'scope', attempts: 1, onRetry() {}, onParked() {} } as const
-  await (await store.consume('work', {}, handle, options)).upTo()
+  await (await store.consume('work', {}, handle, { from: 'start', ...options })).upTo()
   await store.consumers.skip('work', '')
   await vi.waitFor(() => expect(handled).toEqual(['second']), 10_000)
 })

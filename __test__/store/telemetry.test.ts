@@ -115,7 +115,7 @@ describe('a trace', () => {
       (_, { attempt }) => {
         if (attempt === 1) throw problem
       },
-      { retryDelayMs: [1, 1] },
+      { from: 'start', retryDelayMs: [1, 1] },
     )
     await consumer.upTo()
     const trace = { path: undefined, name: 'mails', position: 0, durationMs }
@@ -215,7 +215,7 @@ test('what happens to a consumer is told: its begin and end, pauses, and what it
     ({ entity }) => {
       if (isDown || entity === 'a') throw problem
     },
-    options,
+    { from: 'start', ...options },
   )
   const entities = Array.from({ length: 40 }, (_, n) => `e${n}`)
   await store.append(entities.map((entity) => ({ entity, fact: 'f' })))

@@ -71,9 +71,14 @@ function methodsOf(object: object | null, of = object): string[] {
 test('every method can be replaced', async () => {
   const store = await memoryStore()
   let delivery: Delivery | undefined
-  const consumer = await store.consume('a', {}, (_, given) => {
-    delivery = given
-  })
+  const consumer = await store.consume(
+    'a',
+    {},
+    (_, given) => {
+      delivery = given
+    },
+    { from: 'start' },
+  )
   await consumer.upTo(await store.append({ entity: 'a', fact: 'f' }))
   const client = connect('http://127.0.0.1:1')
   const parts = {

@@ -28,7 +28,10 @@ const KINDS = [
 
 async function consuming(store: Store, options: ConsumerOptions = DUE) {
   const fired: string[] = []
-  const consumer = await store.consume('c', SET, ({ entity }) => void fired.push(entity), options)
+  const consumer = await store.consume('c', SET, ({ entity }) => void fired.push(entity), {
+    from: 'start',
+    ...options,
+  })
   return { fired, consumer, info: () => store.consumers.get('c') }
 }
 
@@ -42,7 +45,7 @@ test.each(KINDS)(
     const fired: number[] = []
     const handler = (event: RecordedEvent): void =>
       void fired.push(Date.now() >= atOf(event) ? event.position : -1)
-    const consumer = await store.consume('c', SET, handler, { ...DUE, ...kind })
+    const consumer = await store.consume('c', SET, handler, { from: 'start', ...DUE, ...kind })
     await eventually(() => expect(fired).toEqual([3, 1, 4, 2]))
     await consumer.upTo()
     expect(await store.consumers.get('c')).toMatchObject({
@@ -79,7 +82,7 @@ testOfWriter.each(KINDS)(
       'c',
       SET,
       (_, { append }) => days.push(+time.now / DAY) && append({ entity: 'a', ...SET }),
-      { due: { afterMs: DAY }, ...kind },
+      { from: 'start', due: { afterMs: DAY }, ...kind },
     )
     await store.append({ entity: 'a', ...SET })
     await time.advance(5.5 * DAY)
@@ -97,7 +100,10 @@ test('thousands of timers outlast restarts, and each is delivered once', async (
       (_, nth) => now + (nth % 5 ? DAY + random(DAY) : -random(DAY)),
     )
     await store.append(times.map((at) => timer('a', at)))
-    const consumer = await store.consume('c', SET, (event) => void fired.push(atOf(event)), DUE)
+    const consumer = await store.consume('c', SET, (event) => void fired.push(atOf(event)), {
+      from: 'start',
+      ...DUE,
+    })
     await consumer.upTo()
     await consumer.close()
     expect(fired.splice(0)).toEqual(times.filter((at) => at <= now).sort((a, b) => a - b))
@@ -116,7 +122,7 @@ test('a poll gets what became due while the store was closed, and lag counts it'
     timer('late', soon + DAY),
     ...Array.from({ length: 100 }, () => timer('a', soon)),
   ])
-  await store.consumers.create('c', SET, DUE)
+  await store.consumers.create('c', SET, { from: 'start', ...DUE })
   const early = await store.consumers.receive('c')
   expect(early.length > 0 && Date.now() < soon).toBe(false)
   await store.close()
@@ -225,7 +231,10 @@ test('the due time is read as it is stored, and the handler gets the event decry
   const payloads: unknown[] = []
   const options = { ...DUE, onParked() {} }
   await (
-    await store.consume('c', SET, ({ payload }) => void payloads.push(payload), options)
+    await store.consume('c', SET, ({ payload }) => void payloads.push(payload), {
+      from: 'start',
+      ...options,
+    })
   ).upTo()
   expect(payloads).toEqual([{ at: expect.closeTo(Date.now() + DAY, -6), name: 'Ada' }])
   expect(await store.consumers.parked('c').toArray()).toMatchObject([
@@ -271,9 +280,9 @@ test('consume() and create() warn only of rules that can expire their timers', a
   })
   const filter = { ...SET, entity: 'order:*' }
   const warnings = await warningsOf('TETRALOG_TIMERS_MAY_EXPIRE', async () => {
-    await store.consume('safe', filter, () => {}, { due: { afterMs: 14 * DAY } })
-    await store.consume('late', filter, () => {}, { due: { afterMs: 31 * DAY } })
-    await store.consumers.create('any', filter, DUE)
+    await store.consume('safe', filter, () => {}, { from: 'start', due: { afterMs: 14 * DAY } })
+    await store.consume('late', filter, () => {}, { from: 'start', due: { afterMs: 31 * DAY } })
+    await store.consumers.create('any', filter, { from: 'start', ...DUE })
   })
   expect(warnings).toEqual([
     expect.stringMatching(/'long'.*'late'/),
@@ -290,7 +299,9 @@ test('a timer that fails is retried, and holds up no other', async () => {
     calls.push(`${position}#${attempt}`)
     if (position === 0) throw new Error('no')
   }
-  await (await store.consume('c', SET, handler, { ...DUE, attempts: 2, onRetry() {} })).upTo()
+  await (
+    await store.consume('c', SET, handler, { from: 'start', ...DUE, attempts: 2, onRetry() {} })
+  ).upTo()
   expect(calls).toEqual(['0#1', '1#1', '0#2'])
   expect(await store.consumers.get('c')).toMatchObject({ parked: 1, lag: 0, scheduled: 0 })
 })

@@ -97,6 +97,7 @@ describe.each([
     const run = async () =>
       (
         await store.consume('c', {}, ({ payload }) => void seen.push(payload), {
+          from: 'start',
           ...options,
           onRetry() {},
         })

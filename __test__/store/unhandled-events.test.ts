@@ -30,7 +30,7 @@ test.each([
       (_, { attempt }) => {
         throw attempt === 1 ? new Error('later') : new PermanentError('never')
       },
-      { retryDelayMs: [1, 1], ...options },
+      { from: 'start', retryDelayMs: [1, 1], ...options },
     )
     await consumer.upTo()
   })
@@ -39,7 +39,7 @@ test.each([
 
 test('a pull consumer warns once of exhausted attempts, but not of a requested parking', async () => {
   const { consumers } = await withJobs()
-  await consumers.create('c', {}, { attempts: 1 })
+  await consumers.create('c', {}, { from: 'start', attempts: 1 })
   await consumers.receive('c')
   expect(await warningsOf(FAILED, () => consumers.settle('c', { park: [0] }))).toEqual([])
   expect(await warningsOf(FAILED, () => consumers.settle('c', { retry: [1, 2] }))).toEqual([
@@ -53,7 +53,7 @@ test.each([
 ])('a pull consumer warns of a parked event: %s', async (reason, options) => {
   const { consumers } = await withJobs()
   const warning = nextWarning(FAILED)
-  await consumers.create('c', {}, options)
+  await consumers.create('c', {}, { from: 'start', ...options })
   await consumers.receive('c')
   expect(await warning).toContain(reason)
 })
@@ -72,7 +72,7 @@ test.each([
   ['parked events', {}],
 ])('a reset warns if it drops %s', async (_, options) => {
   const { consumers } = await withJobs()
-  await consumers.create('c', { entity: ['b', 'c'] }, options)
+  await consumers.create('c', { entity: ['b', 'c'] }, { from: 'start', ...options })
   const reset = async (from: number | 'now') => {
     const park = (await consumers.receive('c')).map(({ lease }) => lease)
     if (park.length > 0) await consumers.settle('c', { park })

@@ -17,8 +17,8 @@ type Start = (
 ) => Promise<Pick<Projection<unknown>, 'upTo'>>
 
 const READERS: Record<string, Start> = {
-  consumer: (store, handle) => store.consume('c', {}, handle),
-  worker: (store, handle) => store.consume('c', {}, handle, { distribute: true }),
+  consumer: (store, handle) => store.consume('c', {}, handle, { from: 'start' }),
+  worker: (store, handle) => store.consume('c', {}, handle, { from: 'start', distribute: true }),
   'SQL projection': (store, before) => counting(store, memoryDatabase(), { before }),
 }
 

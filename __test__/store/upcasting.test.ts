@@ -73,7 +73,10 @@ test('is called when a payload is first read, and its error reaches everybody wh
   }
   await rejected(() => store.load(last, 'user:1'), 'ERR_UPCAST', error)
   await rejected(() => store.project(last).upTo(), 'ERR_UPCAST', error)
-  const consumer = await store.consume('c', {}, ({ payload }) => payload, { onRetry() {} })
+  const consumer = await store.consume('c', {}, ({ payload }) => payload, {
+    from: 'start',
+    onRetry() {},
+  })
   await expect
     .poll(async () => (await store.consumers.get('c'))?.error, { timeout: 20_000 })
     .toMatch(/position 0, .* 'user:1': failed/)

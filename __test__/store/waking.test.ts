@@ -16,13 +16,13 @@ const ways: Record<string, (store: Store) => unknown> = {
   'redact()': (store) => store.redact('old', { append: event }),
   'a handler': async (store) => {
     const handler: Parameters<Store['consume']>[2] = (_, { append }) => append(event)
-    await store.consume('handler', { fact: 'asked' }, handler)
+    await store.consume('handler', { fact: 'asked' }, handler, { from: 'start' })
     await store.append({ entity: 'a', fact: 'asked' })
   },
   'the execute() of a handler': async (store) => {
     const handler: Parameters<Store['consume']>[2] = (_, { execute }) =>
       execute(count, 'a', () => ({ fact: 'awaited' }))
-    await store.consume('handler', { fact: 'asked' }, handler)
+    await store.consume('handler', { fact: 'asked' }, handler, { from: 'start' })
     await store.append({ entity: 'a', fact: 'asked' })
   },
 }
@@ -42,7 +42,12 @@ async function wait(store: Store): Promise<{ readonly told: Promise<unknown> }> 
   if (!store.readOnly) {
     told.push(
       new Promise<void>((resolve, reject) => {
-        const consumer: Promise<Consumer> = store.consume('c', { fact: 'awaited' }, () => resolve())
+        const consumer: Promise<Consumer> = store.consume(
+          'c',
+          { fact: 'awaited' },
+          () => resolve(),
+          { from: 'start' },
+        )
         consumer.catch(reject)
       }),
     )

@@ -12,7 +12,7 @@ import {
 } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 
-const WORKER = { distribute: true, leaseMs: 60_000, retryDelayMs: [1, 1] } as const
+const WORKER = { from: 'start', distribute: true, leaseMs: 60_000, retryDelayMs: [1, 1] } as const
 
 test('a worker handles each entity in order, and the next one continues after it', async () => {
   const folder = temporaryFolder()
@@ -76,7 +76,11 @@ testOfWriter('a worker renews its lease while the handler runs', async () => {
   const signals: AbortSignal[] = []
   const handler = (_: unknown, { signal }: Delivery) =>
     signals.push(signal) && once(signal, 'abort')
-  const worker = await store.consume('c', {}, handler, { distribute: true, concurrency: 2 })
+  const worker = await store.consume('c', {}, handler, {
+    from: 'start',
+    distribute: true,
+    concurrency: 2,
+  })
   await eventually(() => expect(signals).toHaveLength(1))
   await time.advance(60_000)
   expect(signals.map(({ aborted }) => aborted)).toEqual([false])
@@ -94,7 +98,7 @@ test('a name changes between workers and a single handler, and a handler may clo
       'c',
       {},
       ({ position }) => seen.push(position) && consumer.close(),
-      { distribute },
+      { from: 'start', distribute },
     )
     await consumer.stopped
     await eventually(async () => expect((await store.consumers.get('c'))?.running).toBe(false))
@@ -107,7 +111,11 @@ test("with the order 'none', a single handler runs the events of an entity side 
   await store.append(eventsOf('a', 3))
   const ends: (() => void)[] = []
   const handler = () => new Promise<void>((end) => ends.push(end))
-  const consumer = await store.consume('c', {}, handler, { order: 'none', concurrency: 3 })
+  const consumer = await store.consume('c', {}, handler, {
+    from: 'start',
+    order: 'none',
+    concurrency: 3,
+  })
   await eventually(() => expect(ends).toHaveLength(3))
   for (const end of ends) end()
   await consumer.upTo()
@@ -115,7 +123,8 @@ test("with the order 'none', a single handler runs the events of an entity side 
 
 test('options that do not fit are refused', async () => {
   const store = await memoryStore()
-  const consume = (options: object) => () => store.consume('c', {}, () => {}, options)
+  const consume = (options: object) => () =>
+    store.consume('c', {}, () => {}, { from: 'start', ...options })
   await rejectedArgument(consume({ leaseMs: 1000 }), 'options.leaseMs')
   await rejectedArgument(consume({ distribute: 'yes' }), 'options.distribute')
   await rejectedArgument(consume({ distribute: true, onExhausted: 'stop' }), 'options.onExhausted')

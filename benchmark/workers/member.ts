@@ -29,7 +29,7 @@ const orders = {
       'jobs',
       { fact: 'job' },
       ({ payload }) => (waitMs > 0 ? sleep(waitMs, payload).then(handle) : handle(payload)),
-      { distribute: true, concurrency },
+      { from: 'start', distribute: true, concurrency },
     )
   },
   async graphile(connectionString: string, concurrency: number, isBatched: boolean) {

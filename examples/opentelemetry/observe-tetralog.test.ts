@@ -40,7 +40,7 @@ test('what a store does becomes spans and metrics by the conventions of OpenTele
   start.unsubscribe(note)
   await store.append(event, { expect: 'none' }).catch(() => {})
   await store.stream('order:1').toArray()
-  const mails = await store.consume('mails', {}, () => {})
+  const mails = await store.consume('mails', {}, () => {}, { from: 'start' })
   await mails.upTo()
   await mails.close()
   stop()

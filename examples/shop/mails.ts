@@ -14,7 +14,7 @@ export async function mailAnswers(store: Store<ShopEvent>, outbox: string): Prom
     'mails',
     { fact: ['confirmed', 'rejected'] },
     ({ id, entity, fact }) => send(outbox, id, `Your ${entity} is ${fact}.\n`),
-    { distribute: true, leaseMs: 2000 },
+    { from: 'start', distribute: true, leaseMs: 2000 },
   )
 }
 

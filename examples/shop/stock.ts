@@ -66,6 +66,7 @@ export function answerOrders(store: Store<ShopEvent>): Promise<Consumer> {
       })
     },
     {
+      from: 'start',
       distribute: true,
       leaseMs: 2000,
       concurrency: 8,

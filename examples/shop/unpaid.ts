@@ -20,6 +20,6 @@ export function cancelUnpaid(store: Store<ShopEvent>, afterMs: number): Promise<
         ]
       })
     },
-    { due: { afterMs } },
+    { from: 'start', due: { afterMs } },
   )
 }

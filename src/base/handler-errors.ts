@@ -24,7 +24,10 @@ const has = (value: unknown, brand: symbol): boolean =>
  * const charge = () => {
  *   throw new PermanentError('No such customer.')
  * }
- * const payments = await store.consume('payments', { fact: 'issued' }, charge, { onParked() {} })
+ * const payments = await store.consume('payments', { fact: 'issued' }, charge, {
+ *   from: 'start',
+ *   onParked() {},
+ * })
  * await payments.upTo()
  * console.log((await store.consumers.parked('payments').first())?.error) // No such customer.
  * ```
@@ -49,7 +52,7 @@ Object.defineProperties(PermanentError.prototype, {
  *   if (!isLimited) return console.log(attempt) // 1
  *   isLimited = false
  *   throw new RetryLater(50)
- * })
+ * }, { from: 'start' })
  * await mails.upTo()
  * ```
  */

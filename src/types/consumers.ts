@@ -65,7 +65,7 @@ export interface Failure {
  * const due = { at: 'payload.endsAt', afterMs: -3 * 86_400_000 } // three days before the end
  * await using reminders = await store.consume('reminders', { fact: 'started' }, (event) => {
  *   console.log('remind', event.entity) // remind trial:1
- * }, { due })
+ * }, { from: 'start', due })
  * await reminders.upTo()
  * ```
  */
@@ -402,9 +402,9 @@ export interface Parked {
  *
  * @example
  * ```ts
+ * await store.consumers.create('mails', { fact: 'placed' }, { from: 'now' })
  * await store.append({ entity: 'order:1', fact: 'placed' })
  *
- * await store.consumers.create('mails', { fact: 'placed' })
  * for (const { event, attempt, lease } of await store.consumers.receive('mails', { waitMs: 5000 })) {
  *   console.log(event.entity, attempt) // order:1 1
  *   await store.consumers.settle('mails', { done: [lease] })

@@ -98,7 +98,14 @@ const orders = {
       { fact: 'asked' },
       ({ position }, { append }) =>
         append({ entity: `effect:${randomInt(50)}`, fact: 'done', payload: { of: position } }),
-      { concurrency: 64, attempts: 1000, retryDelayMs: [20, 200], onRetry() {}, onPaused() {} },
+      {
+        from: 'start',
+        concurrency: 64,
+        attempts: 1000,
+        retryDelayMs: [20, 200],
+        onRetry() {},
+        onPaused() {},
+      },
     )
     consumer.stopped.catch(unexpected)
   },

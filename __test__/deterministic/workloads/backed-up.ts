@@ -94,8 +94,11 @@ export class Service {
         if (!error.message?.includes('waits up to')) throw error
         await sleep(100_000).then(() => store.upload())
       })
-      await store.consume('charges', { fact: 'placed' }, (event) =>
-        this.#confirm(event.entity, event.position),
+      await store.consume(
+        'charges',
+        { fact: 'placed' },
+        (event) => this.#confirm(event.entity, event.position),
+        { from: 'start' },
       )
       return store
     }).catch((error: Failure) => {

@@ -140,7 +140,8 @@ export class ConsumerRun {
     for (const process = sim.current; !process.isClosing; await pause()) {
       const order =
         mix.reorders && !options.due && !options.distribute ? pick(ORDERS) : options.order
-      const consume = () => store.consume(name, { fact }, handler, { ...options, order })
+      const consume = () =>
+        store.consume(name, { fact }, handler, { from: 'start', ...options, order })
       const consumer = (await world.attempt(`consume ${name}`, consume))?.value
       if (!consumer) continue
       open.set(machine, { consumer, process })

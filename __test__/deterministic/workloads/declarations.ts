@@ -132,7 +132,7 @@ class DeclarationsRun {
     }
     for (; this.world.isBusy && !sim.current.isClosing; await sleep(200)) {
       const consumer = await this.world.attempt('consume', () =>
-        store.consume('mails', { fact: 'reminded' }, handler),
+        store.consume('mails', { fact: 'reminded' }, handler, { from: 'start' }),
       )
       this.#hasConsumer ||= consumer !== undefined
       await consumer?.value.stopped.catch(() => {})

@@ -105,7 +105,7 @@ class EncryptionRun {
       if (!event.erased && event.position % 3 === 0)
         throw new PermanentError(`poison ${payloadOf(event).secret}`)
     }
-    const consume = () => store.consume('mails', PEOPLE, handler, { onParked() {} })
+    const consume = () => store.consume('mails', PEOPLE, handler, { from: 'start', onParked() {} })
     for (; !sim.current.isClosing; await sleep(200)) {
       const consumer = (await this.world.attempt('consume', consume))?.value
       await consumer?.stopped.catch((error: Failure) => {

@@ -25,7 +25,8 @@ export async function resets(mode: Mode): Promise<void> {
     deliveredAt.set(position, sim.now)
     if (chance(poison)) throw new PermanentError(`poison ${payload}`)
   }
-  const start = (store: Store) => store.consume('jobs', JOBS, handle, { onParked() {} })
+  const start = (store: Store) =>
+    store.consume('jobs', JOBS, handle, { from: 'start', onParked() {} })
 
   async function consume(store: Store): Promise<void> {
     const consumer = await start(store)

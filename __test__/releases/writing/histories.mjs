@@ -25,7 +25,7 @@ async function owned(folder, release) {
     await store.append(times(1, 'job'))
     const server = await store.serve({ host: '127.0.0.1', port: 0 })
     const client = await release.Store.connect(server.url, { token: server.token })
-    await (await client.consume('remote', {}, () => {})).upTo()
+    await (await client.consume('remote', {}, () => {}, { from: 'start' })).upTo()
     await store.backup(join(folder, 'store'))
     await client.close()
     await server.close()

@@ -212,6 +212,7 @@ export async function consumers(store, { has }) {
   ]
   const handle = (event) => failOnBad(event) || onGood()
   const retrying = await store.consume('retrying', jobs, handle, {
+    from: 'start',
     retryDelayMs: [60_000, 60_000],
     onRetry,
   })
@@ -233,7 +234,7 @@ export async function pullConsumers(store) {
   await store.consumers.create(
     'pulled',
     { entity: 'pull:*' },
-    { attempts: 7, leaseMs: 2000, metadata: { team: 'a' } },
+    { from: 'start', attempts: 7, leaseMs: 2000, metadata: { team: 'a' } },
   )
   const positions = {}
   while (Object.keys(positions).length < 3)
@@ -255,7 +256,7 @@ export async function timers(store) {
   await consumeAll(store, 'timed', match, refuse, { due })
   await consumeAll(store, 'delayed', match, refuse, { due: { afterMs: DAY_MS } })
   await consumeAll(store, 'timed-workers', match, refuse, { due, distribute: true })
-  await store.consumers.create('timed-pull', match, { due, attempts: 4 })
+  await store.consumers.create('timed-pull', match, { from: 'start', due, attempts: 4 })
   assert.deepEqual(await store.consumers.receive('timed-pull', { waitMs: 500 }), [])
 }
 

@@ -26,7 +26,7 @@ async function tenants(tetralog: object) {
   await store.append(
     targets.map((payload) => ({ entity: 'links-acme-1', fact: '$>', payload, scope: 'acme' })),
   )
-  await store.consumers.create('$kurrent/$all::g')
+  await store.consumers.create('$kurrent/$all::g', {}, { from: 'start' })
   return { store, client: bareClient(url, basic(signed({ tetralog }))) }
 }
 
