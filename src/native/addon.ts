@@ -67,6 +67,10 @@ export interface NativeExpiry {
   newest(query: Uint8Array): Promise<NativeFound | null>
   /** Spares the candidates that match a packed query, until the rule's next run. */
   spare(query: Uint8Array): Promise<void>
+  /** Like `newest()`, but leaves out the entities that are about to expire whole. */
+  newestOfLasting(query: Uint8Array): Promise<NativeFound | null>
+  /** Like `spare()`, but lets an entity expire if all of its events are candidates. */
+  spareLasting(query: Uint8Array): Promise<void>
   /** Returns the names of the encrypted snapshots that the candidates' entities may have. */
   encryptedSnapshots(): Promise<string[]>
   /**
@@ -161,8 +165,6 @@ export interface NativeNeededEvents {
 
 /** Describes a fold's state, so that the engine can decide which expired events it depends on. */
 export interface NativeNeeds {
-  /** The name of the state's snapshots, if it has any. */
-  readonly snapshot?: string | undefined
   /** The facts that the fold handles. Absent means all. */
   readonly facts?: readonly string[] | undefined
   /** Rules that an older release applied, and that are known to have hidden nothing that this state needs. */

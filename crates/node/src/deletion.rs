@@ -63,9 +63,6 @@ fn removal_of(store: &Store, redaction: Option<NativeRedaction>) -> Removal {
 /// Describes a fold's state, so that the engine can decide which expired events it depends on.
 #[napi(object)]
 pub struct NativeNeeds {
-    /// The name of the state's snapshots, if it has any.
-    #[napi(ts_type = "string | undefined")]
-    pub snapshot: Option<String>,
     /// The facts that the fold handles. Absent means all.
     #[napi(ts_type = "readonly string[] | undefined")]
     pub facts: Option<Vec<String>>,
@@ -74,8 +71,8 @@ pub struct NativeNeeds {
 }
 
 impl From<NativeNeeds> for StateNeeds {
-    fn from(NativeNeeds { snapshot, facts, unrelated }: NativeNeeds) -> Self {
-        Self { snapshot, facts, unrelated }
+    fn from(NativeNeeds { facts, unrelated }: NativeNeeds) -> Self {
+        Self { facts, unrelated }
     }
 }
 
@@ -174,6 +171,27 @@ impl NativeExpiry {
     pub fn spare(&self, query: &[u8]) -> AsyncWork<(), ()> {
         let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
         Work::once(self.has_cold, move || expiry?.lock().spare(&query?), |()| ())
+    }
+
+    /// Like `newest()`, but leaves out the entities that are about to expire whole.
+    #[napi(catch_unwind)]
+    pub fn newest_of_lasting(
+        &self,
+        query: &[u8],
+    ) -> AsyncWork<Option<EventRef>, Option<NativeFound>> {
+        let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
+        Work::once(
+            self.has_cold,
+            move || expiry?.lock().newest_of_lasting(&query?),
+            |found| found.map(NativeFound::from),
+        )
+    }
+
+    /// Like `spare()`, but lets an entity expire if all of its events are candidates.
+    #[napi(catch_unwind)]
+    pub fn spare_lasting(&self, query: &[u8]) -> AsyncWork<(), ()> {
+        let (expiry, query) = (self.expiry.get(), ReadSpec::decode(query));
+        Work::once(self.has_cold, move || expiry?.lock().spare_lasting(&query?), |()| ())
     }
 
     /// Returns the names of the encrypted snapshots that the candidates' entities may have.

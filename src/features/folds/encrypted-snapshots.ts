@@ -45,7 +45,7 @@ export class EncryptedSnapshots {
           if (state !== undefined) states.push(state)
         }
         const isSpared = await expiry.spareNeeded(states)
-        for (const [nth, state] of states.entries()) if (isSpared[nth]) this.#warn(rule, state)
+        for (const [nth, state] of states.entries()) if (isSpared[nth]) this.#warn(rule, state.entity)
       }
       // The rule may not have seen a snapshot that is still being written, and would not have spared its events.
       invariant(this.#writes.size === 0, 'no encrypted snapshot is being saved while events expire')
@@ -63,7 +63,7 @@ export class EncryptedSnapshots {
     const { plain, missing } = await fallbackOf(this.#context, entity, head)
     if (missing >= 0) return undefined
     const after = plain !== undefined && isUsableAsFallback(plain, head) ? plain.version : -1
-    const needs = { snapshot: head.name, facts: head.facts && [...head.facts], unrelated: [] }
+    const needs = { facts: head.facts && [...head.facts], unrelated: [] }
     return { entity, after, last: head.version, needs }
   }
 
@@ -122,7 +122,7 @@ export class EncryptedSnapshots {
     return missing >= 0 && missing > ((await validHead(this.#context, key))?.version ?? -1)
   }
 
-  #warn(rule: string, { needs: { snapshot: fold } }: NativeNeededEvents): void {
+  #warn(rule: string, fold: string): void {
     if (!isFirstWarningOf(this, 'retention', `${rule}\0${fold}`)) return
     warn(
       'TETRALOG_RETENTION_WAITS',

@@ -61,9 +61,9 @@ export async function newestNeeded(
   asOf?: number,
 ): Promise<number> {
   const { session } = context
-  const { name: snapshot, facts } = state
+  const { facts } = state
   const find = (unrelated: string[]) => {
-    const needs = { snapshot, facts: facts && [...facts], unrelated }
+    const needs = { facts: facts && [...facts], unrelated }
     return newestExpired(session, entity, after, asOf, needs)
   }
   const version = await find([])

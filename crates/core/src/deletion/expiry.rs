@@ -209,7 +209,16 @@ impl Expiry {
 
     /// The newest candidate that matches `query`.
     pub fn newest(&self, query: &ReadSpec) -> Result<Option<EventRef>> {
-        let Some(position) = self.matching(query)?.iter().last() else { return Ok(None) };
+        self.locate(self.matching(query)?.iter().last())
+    }
+
+    /// Like [`Expiry::newest`], but leaves out the entities that are about to expire whole.
+    pub fn newest_of_lasting(&self, query: &ReadSpec) -> Result<Option<EventRef>> {
+        self.locate(self.of_lasting(query)?.last().copied())
+    }
+
+    fn locate(&self, position: Option<u64>) -> Result<Option<EventRef>> {
+        let Some(position) = position else { return Ok(None) };
         self.store.with_view(|view| {
             view.with_record(position, |segment, record| {
                 let entity = segment.string(record.entity)?.into_owned();
@@ -225,6 +234,60 @@ impl Expiry {
         Ok(())
     }
 
+    /// Like [`Expiry::spare`], but lets an entity expire if all of its events are candidates.
+    pub fn spare_lasting(&mut self, query: &ReadSpec) -> Result<()> {
+        let spared = self.of_lasting(query)?;
+        self.candidates.retain(|position| spared.binary_search(position).is_err());
+        Ok(())
+    }
+
+    /// The candidates that match `query`, and whose entity has a visible event that is no candidate.
+    fn of_lasting(&self, query: &ReadSpec) -> Result<Vec<u64>> {
+        let matching: Vec<u64> = self.matching(query)?.iter().collect();
+        let mut lasts: HashMap<String, bool> = HashMap::new();
+        let mut found = Vec::new();
+        for step in matching.chunks(STEP_EVENTS) {
+            if lasts.len() >= ENTITIES_MAX {
+                lasts.clear();
+            }
+            for (position, entity) in self.with_entities(step)? {
+                let is_lasting = match lasts.get(&entity) {
+                    Some(known) => *known,
+                    None => self.is_lasting(&entity)?,
+                };
+                lasts.insert(entity, is_lasting);
+                found.extend(is_lasting.then_some(position));
+            }
+        }
+        Ok(found)
+    }
+
+    fn is_lasting(&self, entity: &str) -> Result<bool> {
+        // The newest event decides for most entities, so a long stream is rarely read.
+        for limit in [Some(1), None] {
+            let own = ReadSpec::new(Subject::Stream(entity.to_owned()));
+            let own = self.store.read(ReadSpec { backwards: true, limit, ..own })?;
+            if own.visible_positions()?.iter().any(|at| self.candidates.binary_search(at).is_err())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Pairs candidates with their entities. It leaves out those that were deleted and purged since
+    /// the search found them.
+    fn with_entities(&self, candidates: &[u64]) -> Result<Vec<(u64, String)>> {
+        self.store.with_view(|view| {
+            let entity = |position: &u64| {
+                view.with_record_left(*position, |segment, record| {
+                    Ok((*position, segment.string(record.entity)?.into_owned()))
+                })
+            };
+            candidates.iter().map(entity).filter_map(Result::transpose).collect()
+        })
+    }
+
     /// The names of the encrypted snapshots that the candidates' entities may have.
     pub fn encrypted_snapshots(&mut self) -> Result<Vec<String>> {
         *self.store.node.newly_encrypted.lock() = Arc::downgrade(&self.newly_encrypted);
@@ -234,15 +297,7 @@ impl Expiry {
         }
         let mut names = BTreeSet::new();
         for step in self.candidates.chunks(STEP_EVENTS) {
-            let entities = self.store.with_view(|view| {
-                // A candidate may have been deleted and purged since the search found it.
-                let entity = |position: &u64| {
-                    view.with_record_left(*position, |segment, record| {
-                        Ok(segment.string(record.entity)?.into_owned())
-                    })
-                };
-                step.iter().map(entity).filter_map(Result::transpose).collect()
-            })?;
+            let entities = self.with_entities(step)?.into_iter().map(|(_, one)| one).collect();
             names.extend(state.encrypted_snapshots(&entities)?);
         }
         Ok(names.into_iter().collect())

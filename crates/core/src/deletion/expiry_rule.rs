@@ -94,8 +94,6 @@ impl<'a> ExpiryRule<'a> {
 /// The properties of a state that determine which expired events it needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateNeeds {
-    /// The name of its snapshots, if it has any.
-    pub snapshot: Option<String>,
     /// The facts that its fold lists; `None` if it lists none.
     pub facts: Option<Vec<String>>,
     /// Names of rules, recorded by older releases, that are known not to affect this state.
@@ -104,17 +102,13 @@ pub struct StateNeeds {
 
 impl StateNeeds {
     /// Whether the state may need events that a rule expired. A state that lists facts needs only
-    /// events with those facts. One that lists none ignores a rule for particular facts, unless
-    /// that rule relies on the state's own snapshot.
+    /// events with those facts. One that lists none needs all.
     pub(super) fn may_need(&self, expiry_rule: &ExpiryRule<'_>) -> bool {
         match (&expiry_rule.expired_facts, &self.facts) {
             (None, _) => !self.unrelated.iter().any(|name| name == expiry_rule.name),
-            (Some(ExpiredFacts::Histories), _) => true,
+            (Some(ExpiredFacts::Histories), _) | (Some(_), None) => true,
             (Some(ExpiredFacts::Facts(taken)), Some(own)) => {
                 taken.is_empty() || taken.iter().any(|fact| own.contains(fact))
-            }
-            (Some(ExpiredFacts::Facts(_)), None) => {
-                expiry_rule.snapshot.is_some() && expiry_rule.snapshot == self.snapshot.as_deref()
             }
         }
     }

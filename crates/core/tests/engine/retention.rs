@@ -83,28 +83,39 @@ fn what_was_made_of_events_stays_good_when_a_rule_hides_them() {
 }
 
 #[test]
-fn a_state_needs_hidden_events_of_its_facts_or_of_whole_histories_or_behind_its_snapshot() {
+fn a_state_needs_the_hidden_events_of_its_facts_or_all_if_it_lists_none() {
     let went = |fact| event("a", fact, b"x");
     let store = timed(&[went("took"), went("gave"), went("took"), went("gave"), went("kept")]);
-    let version = |facts: Option<&str>, snapshot: Option<&str>| {
-        let facts = facts.map(|fact| vec![fact.to_owned()]);
+    let version = |facts: Option<&str>| {
         let needs =
-            StateNeeds { snapshot: snapshot.map(str::to_owned), facts, ..Default::default() };
+            StateNeeds { facts: facts.map(|fact| vec![fact.to_owned()]), unrelated: vec![] };
         store.newest_needed("a", None, u64::MAX, &needs).unwrap()
     };
     let one = Retention { max_count: Some(1), ..rule() };
     kept(&store, Some("took"), &one);
     for _ in 0..2 {
-        assert_eq!([version(None, None), version(None, Some("order"))], [None, None]);
-        assert_eq!([version(Some("took"), None), version(Some("gave"), None)], [Some(0), None]);
+        assert_eq!([None, Some("took"), Some("gave")].map(version), [Some(0), Some(0), None]);
         store.compact(Compaction::All, false, &Unobserved).unwrap();
     }
-    save_snapshot(&store, "a", 4);
-    let behind = Retention { behind_snapshot: Some("order".to_owned()), ..rule() };
-    kept(&store, Some("gave"), &behind);
-    assert_eq!([version(None, None), version(None, Some("order"))], [None, Some(3)]);
     kept(&store, None, &one);
-    assert_eq!([version(None, None), version(Some("kept"), None)], [Some(2), None]);
+    assert_eq!([None, Some("kept")].map(version), [Some(3), None]);
+}
+
+#[test]
+fn an_entity_can_be_spared_unless_it_expires_whole() {
+    let rows = [("whole", "went"), ("active", "went"), ("mixed", "came"), ("mixed", "went")];
+    let rows = [&rows[..], &[("whole", "went"), ("active", "went")]].concat();
+    let rows: Vec<_> = rows.into_iter().map(|(entity, fact)| event(entity, fact, b"x")).collect();
+    let store = timed(&rows);
+    let went = Filter { fact: Some(vec!["went".to_owned().into()]), ..Filter::default() };
+    let aged = Retention { max_age: Some(Age::Recorded(0)), ..rule() };
+    let mut expiry = store.expiry(vec![went], aged).unwrap();
+    assert_eq!(expiry.search().unwrap(), Some(4));
+    let everything = ReadSpec::new(Subject::Query(vec![Filter::default()]));
+    assert_eq!(expiry.newest_of_lasting(&everything).unwrap().unwrap().position, 3);
+    expiry.spare_lasting(&everything).unwrap();
+    assert_eq!(expiry.hide().unwrap(), 2);
+    assert_eq!(positions(&all(&store).unwrap()), [1, 2, 3, 5]);
 }
 
 #[test]
