@@ -18,7 +18,7 @@ import { events } from './views/events.js'
 import { live } from './views/live.js'
 import { names } from './views/names.js'
 import { overview } from './views/overview.js'
-import { signInView, signOutButton } from './views/sign-in.js'
+import { signInView, signInWithLink, signOutButton } from './views/sign-in.js'
 
 /** @import { View } from './parts.js' */
 
@@ -74,6 +74,7 @@ async function show(movesFocus) {
   const body = h('div', { class: 'stack' }, loading())
   waitsForServer = false
   try {
+    await signInWithLink(signal)
     if (session.right === undefined) {
       fill(main, body)
       await readSession(signal)
@@ -159,7 +160,7 @@ function showConnection() {
 }
 
 async function resume() {
-  // A restarted server has a new admin token, so the one in the cookie may no longer be valid.
+  // A restarted server may have a new admin token, so the one in the cookie may no longer be valid.
   const before = JSON.stringify(session)
   await readSession(currentView.signal).catch(() => {})
   if (waitsForServer || JSON.stringify(session) !== before) showAgain()

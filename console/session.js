@@ -30,9 +30,9 @@ export async function readSession(signal) {
   session.isSignedIn = session.isLimited || own.right !== anonymous.right
 }
 
-/** @param {string} token */
-export async function signIn(token) {
-  await send('POST', 'session', { token })
+/** @param {{ token: string } | { code: string }} credential A token, or the code of the server's sign-in link. */
+export async function signIn(credential) {
+  await send('POST', 'session', credential)
   session.right = undefined
 }
 

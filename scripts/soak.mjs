@@ -63,6 +63,7 @@ async function startServer(path) {
     '--log-level',
     'warn',
     path,
+    '--anonymous',
     '--host',
     '127.0.0.1',
     '--port',

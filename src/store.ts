@@ -357,9 +357,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * import { Store } from 'tetralog'
    *
    * await using served = await Store.memory()
-   * const { url } = await served.serve({ port: 0 })
+   * const { url, token } = await served.serve({ port: 0 })
    *
-   * await using store = await Store.connect(url)
+   * await using store = await Store.connect(url, { token })
    * await store.append({ entity: 'order:1', fact: 'placed' })
    * console.log(await served.head()) // 0
    * ```
@@ -1600,7 +1600,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * and EventfoldDB, and the web console. The server runs in a thread of its own, and keeps the process alive until it
    * or the store is closed.
    *
-   * @param options The address, TLS and authentication. By default, it listens on port 2113, for this machine only.
+   * @param options The address, TLS and authentication. By default, it listens on port 2113, for this machine only,
+   *   and admits only callers with the `token` that it returns.
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if an option is invalid or the port is taken, or `ERR_IO` if a file
    *   cannot be read.
    *

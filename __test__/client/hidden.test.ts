@@ -6,7 +6,7 @@ import { connect, type Filter, type Fold } from '../../src/client/index.js'
 import { keys, memoryVault } from '../helpers/encryption.js'
 import { refused, rejected } from '../helpers/refusals.js'
 import { served } from '../server/servers.js'
-import { fileWith, SECRET, signed } from '../server/signing.js'
+import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 
 const count: Fold<number> = { initial: () => 0, apply: (events) => events + 1 }
 
@@ -21,7 +21,7 @@ test('after a compaction, a fold is refused unless its filters rule out the purg
   await store.compact()
   const [acme, tags] = [{ entity: 'acme/*' }, { all: ['t'] }]
   const clientOf = (limits: object) =>
-    connect(url, { token: signed({ tetralog: { right: 'read', ...limits } }) })
+    connect(url, { token: signed({ tetralog: grant('read', limits) }) })
   const cases: [limits: object, over: Filter[], isRefused: boolean, asOf?: number][] = [
     [acme, [{ fact: 'tried' }], true],
     [acme, [{ entity: 'acme/1' }], true],

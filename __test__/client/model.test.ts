@@ -17,7 +17,7 @@ import { SCALE, SEED } from '../helpers/seeded.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { randomOf } from '../rpc/random.mjs'
 import { served } from '../server/servers.js'
-import { fileWith, SECRET, signed } from '../server/signing.js'
+import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 
 const ENTITIES = ['a/1', 'a/2', 'a/3', 'b/1', 'b/2']
 const FACTS = ['x', 'y', 'z']
@@ -207,7 +207,7 @@ test.each(seeds)(
         const isReader = limits.scope !== undefined && limits.entity === undefined
         const token = signed({
           sub: `user ${nth}`,
-          tetralog: { right: isReader ? 'read' : 'append', ...limits },
+          tetralog: grant(isReader ? 'read' : 'append', limits),
         })
         const store = nth === 0 ? reference.store : await Store.connect(reference.url, { token })
         if (nth > 0) onTestFinished(() => store.close())

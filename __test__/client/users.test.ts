@@ -56,7 +56,7 @@ test.each([
     true,
   ],
   ['other limits', { tetralog: { right: 'append', entity: ['ada/*', 'team/*'] } }, false],
-  ['no limits', { tetralog: { right: 'append' } }, false],
+  ['no limits', { tetralog: { right: 'append', all: true } }, false],
   ['another user', { sub: 'eve' }, false],
 ])('a command whose token is renewed with %s', async (_, claims, continues) => {
   const { client, session, store } = await setUp()

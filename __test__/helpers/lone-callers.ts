@@ -61,7 +61,7 @@ const { setEnvironmentData } = await import('node:worker_threads')
 const { main, folder, port } = JSON.parse(process.argv[1])
 setEnvironmentData('${SETTING}', ${ANY_MS})
 const store = await (await import(main)).Store.open(folder, { shared: true })
-const { url } = await store.serve({ host: '127.0.0.1', port })
+const { url } = await store.serve({ host: '127.0.0.1', port, anonymous: true })
 process.getBuiltinModule('node:fs').writeFileSync(folder + '.url', url)
 console.log('ready')
 let orders = 0

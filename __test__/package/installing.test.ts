@@ -83,8 +83,8 @@ test('the files that a deployment traces are enough for every way to open a stor
     join(packed, 'route.mjs'),
     `import { Store } from 'tetralog'
     const store = await Store.open('traced', { shared: true })
-    const { url } = await store.serve({ port: 0 })
-    const client = await Store.connect(url)
+    const { url, token } = await store.serve({ port: 0 })
+    const client = await Store.connect(url, { token })
     console.log(await client.head(), (await fetch(url + '/console/main.js')).status)
     await client.close()
     await store.close()`,

@@ -140,7 +140,7 @@ describe.skipIf(!hasTools)('the package file (needs __test__/tools)', () => {
     test('serves HTTP/1 with keep-alive, HTTP/2 and Store.connect()', async () => {
       const folder = newFolder()
       const source = `const store = await Store.open('data')
-        console.log((await store.serve({ port: 0 })).url)
+        console.log((await store.serve({ port: 0, anonymous: true })).url)
         for await (const { fact } of store.subscribe()) if (fact === 'last') break
         await store.close()`
       const running = start(folder, program(folder, source))
@@ -168,7 +168,7 @@ describe.skipIf(!hasTools)('the package file (needs __test__/tools)', () => {
 
     test('connects to a server on Node.js', async () => {
       await using store = await Store.memory()
-      const { url } = await store.serve({ port: 0 })
+      const { url } = await store.serve({ port: 0, anonymous: true })
       const folder = newFolder()
       const source = `const store = await Store.connect('${url}')
         await store.append(event)
@@ -212,7 +212,17 @@ describe.skipIf(!hasTools)('the package file (needs __test__/tools)', () => {
       const folder = newFolder()
       const server = start(folder, [COMMAND, 'serve', 'data', '--create', '--port', '0'])
       const { url } = JSON.parse(await firstLineOf(server))
-      await outputOf(folder, [COMMAND, 'append', url, 'order:1', 'placed', '{"total":3}'])
+      const token = (await outputOf(folder, [COMMAND, 'token', 'data'])).trim()
+      await outputOf(folder, [
+        COMMAND,
+        'append',
+        url,
+        'order:1',
+        'placed',
+        '{"total":3}',
+        '--token',
+        token,
+      ])
       server.child.kill('SIGTERM')
       expect(await server.ended).toMatchObject({ code: 0 })
       expect(JSON.parse(await outputOf(folder, [COMMAND, 'read', 'data']))).toMatchObject(EVENT)

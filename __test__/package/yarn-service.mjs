@@ -17,7 +17,7 @@ export async function main(load, name) {
   const bucket = { url: pathToFileURL(`${name}/bucket`).href }
   const store = await Store.open(`${name}/data`, { shared: true, bucket })
   const server = await store.serve({ port: 0 })
-  const client = await Store.connect(server.url)
+  const client = await Store.connect(server.url, { token: server.token })
   await client.append({ entity: 'order:1', fact: 'placed' })
   console.log('console', (await fetch(`${server.url}/console/main.js`)).status)
   await client.close()

@@ -61,7 +61,7 @@ test('a client refuses an older server, and makes no call', async () => {
 
 test('the calls of a running client fail at once if its server comes back with another release', async () => {
   const own = await openStore(temporaryFolder())
-  const server = await own.serve({ host: '127.0.0.1', port: 0 })
+  const server = await own.serve({ host: '127.0.0.1', port: 0, anonymous: true })
   const client = await connected(server.url, { timeoutMs: 3_600_000 })
   await client.append(PLACED)
   await server.close()

@@ -9,7 +9,7 @@ import { gate, nodeOf } from '../cluster/nodes.js'
 import { Relay } from '../helpers/relay.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
-import { fileWith, SECRET, signed } from '../server/signing.js'
+import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 import { connected } from './processes.js'
 
 vi.setConfig({ testTimeout: 120_000 })
@@ -27,7 +27,7 @@ async function serve(store: Store): Promise<(limits?: object) => Promise<Store>>
     port: 0,
     jwt: { secret: fileWith(SECRET) },
   })
-  return (limits) => connected(url, { token: signed({ tetralog: { right: 'append', ...limits } }) })
+  return (limits) => connected(url, { token: signed({ tetralog: grant('append', limits) }) })
 }
 
 const plainServer = async () => serve(await openStore(temporaryFolder(), { durability: 'none' }))
@@ -159,7 +159,7 @@ test.each([
   'a slow client of %s queues again after a cut connection took its lock',
   { tags: 'slow' },
   async (_, open) => {
-    const { url } = await (await open()).serve({ host: '127.0.0.1', port: 0 })
+    const { url } = await (await open()).serve({ host: '127.0.0.1', port: 0, anonymous: true })
     const relay = await Relay.to(Number(new URL(url).port))
     onTestFinished(() => relay.close())
     const [own, rivals] = [await connected(relay.url), await three(() => connected(url))]

@@ -10,7 +10,7 @@ import { nodeOf } from '../cluster/nodes.js'
 import { keys, memoryVault } from '../helpers/encryption.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { eventually, replaceFile, served } from '../server/servers.js'
-import { fileWith, SECRET, signed } from '../server/signing.js'
+import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 import { connected } from './processes.js'
 import { rawClient } from './raw-client.js'
 
@@ -48,7 +48,7 @@ async function setUp(store: Store, tetralog: object = {}, options: ConnectOption
   await store.append([ITEM, { fact: 'viewed' }, ITEM].map((one) => ({ entity: ORDER, ...one })))
   const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
   return connected(url, {
-    token: signed({ tetralog: { right: 'append', ...tetralog } }),
+    token: signed({ tetralog: grant('append', tetralog) }),
     ...options,
   })
 }

@@ -10,7 +10,7 @@ import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
-import { fileWith, SECRET, signed } from '../server/signing.js'
+import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 import { MODES } from './modes.js'
 import { connected } from './processes.js'
 
@@ -169,7 +169,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
 })
 
 const jwt = () => ({ secret: fileWith(SECRET) })
-const token = (limits?: object) => signed({ tetralog: { right: 'append', ...limits } })
+const token = (limits?: object) => signed({ tetralog: grant('append', limits) })
 
 test.each([0, 1])(
   'a client notices a restore that has undone a deletion, after %i others',

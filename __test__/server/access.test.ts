@@ -76,14 +76,14 @@ test.each([1, 2] as const)(
   },
 )
 
-describe('without a file of tokens', () => {
+describe('an anonymous server', () => {
   const rightsOf = async (insecure: boolean, all: Record<string, string>[]) => {
     const { call } = await served({ insecure })
     const answers = await Promise.all(all.map((headers) => call('/session', { headers })))
     return answers.map(({ json }) => json.right)
   }
 
-  test('loopback may read and append, and the printed token more', async () => {
+  test('lets loopback read and append, and the generated token do more', async () => {
     const { call, token } = await served()
     expect((await call('/session')).json).toEqual({ right: 'append' })
     expect((await call('/session', { headers: bearer(token) })).json).toEqual({ right: 'admin' })
@@ -172,11 +172,12 @@ describe('the file of tokens', () => {
 
   test('does not turn a name into a token after an empty variable', async () => {
     for (const name of ['deployment-pipeline', 'billing_k8s_prod_eu1', 'NightlyBackupRunner']) {
-      await expect(served({ tokens: fileOf(`admin  ${name}\n`) })).rejects.toThrow('no token')
+      for (const line of [`admin  ${name}`, `admin ${name}`, `admin  ${name} in Berlin`])
+        await expect(served({ tokens: fileOf(`${line}\n`) })).rejects.toThrow('no token')
     }
   })
 
-  test.each(['', '# nobody\n', 'admin deployment-pipeline\n'])('warns of %j', async (content) => {
+  test.each(['', '# nobody\n'])('warns of %j', async (content) => {
     const warnings = await warningsOf('TETRALOG_SERVER_FILE', () =>
       served({ tokens: fileOf(content) }),
     )
@@ -222,12 +223,14 @@ describe('the file of tokens', () => {
   })
 })
 
-test('beyond loopback, options need TLS and tokens, or insecure', () => {
+test('beyond loopback, options need TLS and no anonymous, or insecure', () => {
   const tls = { cert: 'c', key: 'k' }
   for (const host of ['0.0.0.0', '::', '192.0.2.1', 'store.example', '127.example']) {
-    expect(() => serveOptions({ host })).toThrow('set tls and tokens')
-    expect(() => serveOptions({ host, tls })).toThrow('set tokens')
+    expect(() => serveOptions({ host })).toThrow('set tls')
     expect(() => serveOptions({ host, tokens: 't' })).toThrow('set tls')
+    expect(() => serveOptions({ host, tls, anonymous: true })).toThrow('leave out anonymous')
+    expect(serveOptions({ host, tls }).host).toBe(host)
+    expect(serveOptions({ host, anonymous: true, insecure: true }).host).toBe(host)
     expect(serveOptions({ host, tls, tokens: 't' }).host).toBe(host)
     expect(serveOptions({ host, insecure: true }).host).toBe(host)
   }

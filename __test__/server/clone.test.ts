@@ -178,6 +178,7 @@ test('a server that clones a peer is alive but not ready, and starts over after 
   const command = [
     path('new'),
     '--create',
+    '--anonymous',
     ...words,
     '--host',
     '127.0.0.1',

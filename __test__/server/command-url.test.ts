@@ -8,7 +8,14 @@ import type { ServeOptions } from '../../index.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { certificate, eventually, PLACED, TOKENS, tokensFile } from './servers.js'
+import {
+  certificate,
+  eventually,
+  openUnlessGuarded,
+  PLACED,
+  TOKENS,
+  tokensFile,
+} from './servers.js'
 import { limitedAccess } from './signing.js'
 
 beforeEach(() => {
@@ -21,7 +28,7 @@ async function server(options: ServeOptions = {}) {
   const store = await openStore(data)
   await store.append({ ...PLACED, scope: 'shop', tags: ['new'], payload: { name: 'Ada' } })
   await (await store.consume('mails', {}, () => {}, { from: 'start' })).upTo()
-  const serving = await store.serve({ port: 0, ...options })
+  const serving = await store.serve({ port: 0, ...openUnlessGuarded(options) })
   return { data, store, serving, url: serving.url }
 }
 
@@ -58,7 +65,7 @@ test('consumers shows workers only if it asks the writer', { tags: 'slow' }, asy
     `running   yes\nworkers   ${worker.host}, pid ${worker.pid}\n`,
   )
   const reader = await openStore(data, { readOnly: true })
-  for (const where of [data, (await reader.serve({ port: 0 })).url]) {
+  for (const where of [data, (await reader.serve({ port: 0, anonymous: true })).url]) {
     expect(Object.keys(await first(where)).join()).not.toMatch(/running|workers/)
     expect(await shown(where, 'jobs', '--table')).toMatch(/all events\nworkers +unknown/)
   }

@@ -1,12 +1,12 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { run } from '../helpers/child.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { bearer, collected, eventually, FOLLOW, objectsIn, PLACED } from './servers.js'
+import { bearer, collected, eventually, FOLLOW, objectsIn, PLACED, tokensFile } from './servers.js'
 
-test('serve prints its address and token, and ends with 0 on SIGTERM', async () => {
+test('serve prints its address and the file of its token, and ends with 0 on SIGTERM', async () => {
   const data = join(temporaryFolder(), 'data')
   const { process: child, ended } = startCommand(['serve', data, '--create', '--port', '0'])
   onTestFinished(() => void child.kill('SIGKILL'))
@@ -14,11 +14,12 @@ test('serve prints its address and token, and ends with 0 on SIGTERM', async () 
   child.stdout?.on('data', (chunk) => {
     printed += chunk
   })
-  const { url, token } = await eventually(() => JSON.parse(printed))
-  const session = await fetch(`${url}/session`, { headers: bearer(token) })
+  const { url, tokenFile } = await eventually(() => JSON.parse(printed))
+  const headers = bearer(readFileSync(tokenFile, 'utf8').trim())
+  const session = await fetch(`${url}/session`, { headers })
   expect(await session.json()).toEqual({ right: 'admin' })
-  await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(PLACED) })
-  const stream = await fetch(`${url}/events`, { headers: FOLLOW })
+  await fetch(`${url}/events`, { method: 'POST', headers, body: JSON.stringify(PLACED) })
+  const stream = await fetch(`${url}/events`, { headers: { ...FOLLOW, ...headers } })
   child.kill('SIGTERM')
   expect(await stream.text()).toContain('"fact":"placed"')
   const { code, stderr } = await ended
@@ -31,8 +32,17 @@ test('serve prints its address and token, and ends with 0 on SIGTERM', async () 
   expect(await (await openStore(data)).head()).toBe(0)
 })
 
-test('serve can keep its token out of a log', async () => {
-  const words = ['serve', temporaryFolder(), '--create', '--port', '0', '--hide-token']
+test('serve can keep its token and its link out of a log', async () => {
+  const words = [
+    'serve',
+    temporaryFolder(),
+    '--create',
+    '--port',
+    '0',
+    '--hide-token',
+    '--tokens',
+    tokensFile(),
+  ]
   const { process: child } = startCommand(words)
   onTestFinished(() => void child.kill('SIGKILL'))
   const got = collected(child.stdout as NodeJS.ReadableStream)
@@ -82,7 +92,13 @@ test.each([
   [
     ['--create', '--host', '192.0.2.1'],
     2,
-    'pass --tls-cert, --tls-key and --tokens too, or --insecure',
+    'set tls (--tls-cert and --tls-key), or set insecure: true (--insecure)',
+  ],
+  [['--create', '--anonymous', '--tokens', 'tokens'], 2, '--anonymous lets every caller'],
+  [
+    ['--create', '--jwt-secret', 's', '--jwt-default-right', 'admin'],
+    2,
+    '--jwt-default-right must',
   ],
   [['--create', '--port', '0', '--tls-cert', 'cert.pem'], 2, 'pass both'],
   [['--create', '--port', '70000'], 2, '--port must be an integer from 0 to 65535'],

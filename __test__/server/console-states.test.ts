@@ -24,7 +24,7 @@ const bucket = () => ({ url: pathToFileURL(join(temporaryFolder(), 'bucket')) })
 
 /** Only `store.serve()` gives a server the program's vault. */
 async function overviewOf(store: Store): Promise<Page> {
-  const { url } = await store.serve({ port: 0 })
+  const { url } = await store.serve({ port: 0, anonymous: true })
   const page = await browser.newPage()
   onTestFinished(() => page.close())
   await page.goto(url)
@@ -173,6 +173,20 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await lists(page, [2, 1, 0])
     await search(page, 'Payload', 'name = Ada')
     await sees(page, 'cannot search encrypted fields')
+  })
+
+  test('the sign-in link leads to the overview, and works in only one browser', async () => {
+    const { page, signInUrl } = await visit({ anonymous: false })
+    const isSignedIn = () => page.getByRole('button', { name: 'Sign out' }).waitFor()
+    await page.goto(signInUrl)
+    await isSignedIn()
+    expect(new URL(page.url()).hash).toBe('#/')
+    await page.goto('about:blank')
+    await page.goto(signInUrl)
+    await isSignedIn()
+    await page.context().clearCookies()
+    await page.goto(signInUrl)
+    await sees(page, 'The link has been used')
   })
 
   test('a limited token without events is not told that the store is empty', async () => {

@@ -115,7 +115,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await using store = await Store.memory({ encryption: { keys, vault } })
     await store.append(Array.from({ length: 14 }, (_, nth) => secretOf(`s ${nth}`, 'Lovelace')))
     await store.erase(['s 0', 's 13'])
-    const { url } = await store.serve({ port: 0 })
+    const { url } = await store.serve({ port: 0, anonymous: true })
     const page = await browser.newPage()
     onTestFinished(() => page.close())
     await page.goto(`${url}/#/events`)

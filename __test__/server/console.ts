@@ -8,6 +8,7 @@ import { type ServeOptions, Store } from '../../index.js'
 import { serveOptions } from '../../src/open/serve-options.js'
 import { listen } from '../../src/server/listen.js'
 import { launchChromium } from './browser.js'
+import { openUnlessGuarded } from './servers.js'
 
 export const POLLING = { timeout: 40_000 }
 
@@ -25,7 +26,7 @@ export async function visit(
   options: ServeOptions & { context?: BrowserContextOptions; store?: Store } = {},
 ) {
   const { store = await Store.memory(), context: ofBrowser, ...ofServer } = options
-  const settings = serveOptions({ host: '127.0.0.1', port: 0, ...ofServer })
+  const settings = serveOptions({ host: '127.0.0.1', port: 0, ...openUnlessGuarded(ofServer) })
   let serving = await listen(store, settings)
   let outage: 'cut' | 502 | undefined
   const refused: string[] = []
@@ -71,6 +72,7 @@ export async function visit(
     page,
     refused,
     token: serving.token,
+    signInUrl: root + new URL(serving.signInUrl).hash,
     open: (view: string) => page.goto(`${root}#/${view}`),
     async stop(how: 'cut' | 502) {
       outage = how

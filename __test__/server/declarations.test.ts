@@ -191,7 +191,7 @@ describe('a new release changes a field that the old one filters on', () => {
   test('a limited token may be the first to encrypt the field, but learns no name of a consumer', async () => {
     const [store, vault] = [await memoryStore(), await memoryVault()]
     const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
-    const token = signed({ tetralog: { right: 'admin' } })
+    const token = signed({ tetralog: { right: 'admin', all: true } })
     const connect = (token: string, personal: object) =>
       Store.connect(url, { token, encryption: { keys, vault, personal: personal as never } })
     await using old = await connect(token, OLD)

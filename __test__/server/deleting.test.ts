@@ -68,7 +68,7 @@ test('the server names the token, never a secret, whatever the client says', asy
   for (const [nth, token] of [
     unnamed,
     doubled,
-    signed({ sub: 'ada', tetralog: { right: 'admin' } }),
+    signed({ sub: 'ada', tetralog: { right: 'admin', all: true } }),
   ].entries())
     await call(`/events/${nth}`, { method: 'DELETE', headers: bearer(token) })
   const { writer, queue } = contextOf(await connect(url, TOKENS.admin), 'test')

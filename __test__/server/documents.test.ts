@@ -42,8 +42,9 @@ test('the manual has every route with its permission, and every metric', async (
 test.skipIf(!isInstalled('curl')).each(['', '--http2', '--http2-prior-knowledge'])(
   'the commands work with curl %s',
   async (option) => {
-    const { port, store } = await served()
+    const { port, store, token } = await served({ anonymous: false })
     const commands = blocks('reference/http.md', 'bash')
+      .replace('$(npx tetralog token data)', token)
       .replaceAll('localhost:2113', `localhost:${port}`)
       .replaceAll(/^curl/gm, `curl -fsS ${option}`)
     const { stdout } = await promisify(execFile)('sh', ['-ec', commands], { env })

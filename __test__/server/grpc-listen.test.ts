@@ -12,12 +12,16 @@ import { listen } from '../../src/server/listen.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { appending, clientOf, proposed, statusOf } from './grpc-clients.js'
+import { openUnlessGuarded } from './servers.js'
 
 const soon = (read: () => unknown) => expect.poll(read, { timeout: 20_000, interval: 10 })
 const anAppend = () => appending(randomUUID(), [proposed({ payload: Buffer.from('{"a":1}') })])
 
 async function serve(options?: object) {
-  const serving = await listen(await memoryStore(), serveOptions({ port: 0, ...options }))
+  const serving = await listen(
+    await memoryStore(),
+    serveOptions({ port: 0, ...openUnlessGuarded(options) }),
+  )
   onTestFinished(() => serving.close())
   const { port } = new URL(serving.url)
   return { ...serving, port, url: `http://127.0.0.1:${port}` }

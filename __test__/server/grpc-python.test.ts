@@ -45,7 +45,7 @@ test('a client in Python appends, follows, copies a log and is told what is wron
 }, async ({ skip }) => {
   skip(!hasGrpc, 'it needs Python with grpcio and grpcio-tools')
   const cwd = temporaryFolder()
-  const env = { ...process.env, no_grpc_proxy: '127.0.0.1' }
+  const env = { ...process.env, no_grpc_proxy: '127.0.0.1', TETRALOG_TOKEN: 'ignored' }
   const run = async (...words: string[]) =>
     (await promisify(execFile)(python, words, { cwd, env })).stdout.trim().split(/\r?\n/)
   const page = ['reference/eventfold.md', 'guides/from-eventfolddb.md']

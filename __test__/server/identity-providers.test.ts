@@ -141,7 +141,9 @@ describe('a provider that signs with the secret', () => {
         jwt: { ...jwt(), ...(hasKeys && { jwks: fileWith(KEY_SET) }) },
       })
       const answerTo = async (claims: object) => {
-        const { status, json } = await call('/events/count', { headers: bearer(signed(claims)) })
+        const { status, json } = await call('/events/count', {
+          headers: bearer(signed({ tetralog: undefined, ...claims })),
+        })
         return json.detail ?? status
       }
       expect(await answerTo({ ...SUPABASE, app_metadata })).toBe(200)

@@ -235,7 +235,7 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     expect(received).toContain(OWN)
     expect(received).not.toMatch(FOREIGN)
     // The client still holds its lock of this name.
-    const rival = await rawClient(url, signed({ tetralog: { right: 'append' } }))
+    const rival = await rawClient(url, signed({ tetralog: { right: 'append', all: true } }))
     await rival.handshake()
     expect(await rival.call('turn', OTHER)).toMatchObject({ kind: KIND.callback })
   })

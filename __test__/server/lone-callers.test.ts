@@ -17,8 +17,8 @@ import { connected, MAIN } from '../rpc/processes.js'
 import { appending, clientOf, proposed } from './grpc-clients.js'
 import { addressOf } from './kurrent/bare.js'
 import { clientAt, events } from './kurrent/official.js'
-import { bearer, PLACED, replaceFile, TOKENS, tokensFile } from './servers.js'
-import { fileWith, SECRET, signed } from './signing.js'
+import { bearer, openUnlessGuarded, PLACED, replaceFile, TOKENS, tokensFile } from './servers.js'
+import { fileWith, grant, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -31,7 +31,10 @@ export default { added: schemaOf((value) => ({ value: Math.round(value) })), pla
 async function serve(shared: boolean, options: ServeOptions = {}) {
   assumeQuickDisk()
   const store = await openStore(temporaryFolder(), { shared })
-  return { store, ...(await store.serve({ host: '127.0.0.1', port: 0, ...options })) }
+  return {
+    store,
+    ...(await store.serve({ host: '127.0.0.1', port: 0, ...openUnlessGuarded(options) })),
+  }
 }
 
 const post = async (url: string, headers = {}) => {
@@ -51,7 +54,7 @@ describe.runIf(process.platform === 'linux')('the thread that commits', () => {
   ])("is the server's for every protocol and token of %s store", async (_, shared) => {
     const { store, url } = await serve(shared, { jwt: { secret: fileWith(SECRET) } })
     for (const limits of [{}, { entity: ['order:*', STREAM] }]) {
-      const token = signed({ tetralog: { right: 'append', ...limits } })
+      const token = signed({ tetralog: grant('append', limits) })
       const client = await connected(url, { token })
       const grpc = clientOf(url, { headers: bearer(token) })
       await expectCommittedAtOnce(() => client.append(PLACED))

@@ -18,7 +18,7 @@ vi.setConfig({ testTimeout: 60_000 })
 const json = async (...words: string[]) => JSON.parse((await tetralog(words)).stdout)
 
 async function serve(...words: string[]) {
-  const running = startServe(['--port', '0', ...words])
+  const running = startServe(['--port', '0', '--anonymous', ...words])
   return { ...running, ...(await running.started()) }
 }
 

@@ -60,7 +60,7 @@ test('a read-only store says what it cannot know, and lists what the files show'
 test('only a process with the vault reports on it', async () => {
   const { store, vault } = await declaringStore()
   await store.append(registered('customer:1', 'ada@example.org'))
-  const { url } = await store.serve({ port: 0, host: '127.0.0.1' })
+  const { url } = await store.serve({ port: 0, host: '127.0.0.1', anonymous: true })
   const ofServer = async () => (await fetch(`${url}/problems`)).json()
   expect(await listed(await connected(url))).toEqual(['UNKNOWN vault'])
   expect(await ofServer()).toEqual([])

@@ -85,7 +85,7 @@ describe.each(Object.entries(WAYS))('with %s', (_, save) => {
         jwks: asFile(`${JSON.stringify({ keys: [key.jwk] }, null, 2)}\n`),
       },
     })
-    const made = (await tetralog(['token', '--jwt-secret', secret])).stdout.trim()
+    const made = (await tetralog(['token', '--jwt-secret', secret, '--all'])).stdout.trim()
     const statuses = [TOKENS.read, signed(), made, key.sign(), signed({ jti: 'lost' })].map(
       async (token) => (await call('/events', { headers: bearer(token) })).status,
     )

@@ -92,7 +92,7 @@ test('a key that cannot verify tokens causes a warning, and a key set without an
 test('a second value of a security flag is refused', async () => {
   const flagsOf = {
     serve:
-      'tokens tls-cert tls-key tls-ca jwt-secret jwks jwt-claim keys signer since vault schemas node-token',
+      'tokens tls-cert tls-key tls-ca jwt-secret jwks jwt-claim jwt-default-right keys signer since vault schemas node-token',
     read: 'token ca cert key keys',
     token: 'jwt-secret right expires subject',
   }
@@ -139,7 +139,7 @@ test.each([
   })
   for (const other of ['null', 'ionic://localhost']) expect((await ask(other)).status).toBe(403)
   const { status, headers } = await call('/events', {
-    headers: { origin, ...bearer(signed({ tetralog: { right: 'append' } })) },
+    headers: { origin, ...bearer(signed({ tetralog: { right: 'append', all: true } })) },
   })
   expect([status, headers['access-control-allow-origin']]).toEqual([200, origin])
 })

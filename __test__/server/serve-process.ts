@@ -1,4 +1,5 @@
 // `tetralog serve` in a process of its own, which is killed when the test ends.
+import { readFileSync } from 'node:fs'
 import { onTestFinished, vi } from 'vitest'
 import { startCommand } from '../helpers/command.js'
 import { collected } from './servers.js'
@@ -14,11 +15,12 @@ export function startServe(words: readonly string[], deadlineMs?: number) {
   const stderr = collected(child.stderr as NodeJS.ReadableStream)
   const printed = () => {
     if (stdout() === '') throw new Error(`It has not started: ${stderr()}`)
-    return JSON.parse(stdout())
+    const line = JSON.parse(stdout())
+    return line.tokenFile ? { ...line, token: readFileSync(line.tokenFile, 'utf8').trim() } : line
   }
   return {
     stop,
-    /** Resolves with the line that it prints when it serves. */
+    /** Resolves with the line that it prints when it serves, and with its token. */
     started: () => vi.waitFor(printed, { timeout: 50_000, interval: 20 }),
     /** Throws if a line is not JSON. */
     logs: (event?: string) =>

@@ -21,7 +21,8 @@ const changesOf = (folder: string) =>
 test('a read-only server follows a service that does not share its store, and lets it restart', async () => {
   const folder = temporaryFolder()
   const service = await openStore(folder)
-  await using client = await Store.connect((await serve(folder).started()).url)
+  const { url, token } = await serve(folder).started()
+  await using client = await Store.connect(url, { token })
   const events = client.subscribe()[Symbol.asyncIterator]()
   await service.append(PLACED)
   expect((await events.next()).value).toMatchObject({ position: 0 })
@@ -45,7 +46,11 @@ test("a read-only server shows a node's backup, refuses writes, and changes no f
     ' ',
   ))
     expect([path, (await fetch(url + path, { headers })).status]).toEqual([path, 200])
-  const posted = await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(PLACED) })
+  const posted = await fetch(`${url}/events`, {
+    method: 'POST',
+    headers,
+    body: JSON.stringify(PLACED),
+  })
   expect(await posted.json()).toMatchObject({ status: 409, code: 'ERR_READ_ONLY' })
   const client = await Store.connect(url, { token })
   for (const write of [

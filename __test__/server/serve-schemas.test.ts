@@ -156,7 +156,7 @@ test('an envelope is stored unchanged if its fact is listed, and refused if not,
       await source.append({ entity: 'ada', fact, payload, encrypt: { subject: 'ada', except } })
   const events = await source.all().toArray()
   const store = await openStore(temporaryFolder(), { encryption })
-  const { url, token } = await store.serve({ port: 0, schemas })
+  const { url, token } = await store.serve({ port: 0, schemas, anonymous: true })
   await using client = await Store.connect(url, { token })
   for (const event of events) {
     const { entity, fact, contentType } = event
@@ -183,7 +183,7 @@ test('an envelope is stored unchanged if its fact is listed, and refused if not,
 })
 
 test('a retry with an Idempotency-Key is recognised by all digits of a payload that a schema has changed', async () => {
-  const { url } = await (await memoryStore()).serve({ port: 0, schemas })
+  const { url } = await (await memoryStore()).serve({ port: 0, schemas, anonymous: true })
   const statuses: number[] = []
   for (const last of [1, 1, 2]) {
     const body = `{"entity":"a","fact":"placed","payload":{"total":142000000000000000${last}}}`
@@ -238,7 +238,7 @@ test.each([
   const schema =
     '{ "~standard": { version: 1, validate: () => ({ issues: [{ message: "never" }] }) } }'
   const path = moduleWith(`const placed = ${schema}; ${source}`, 'schemas.cjs')
-  const { url } = await (await memoryStore()).serve({ port: 0, schemas: path })
+  const { url } = await (await memoryStore()).serve({ port: 0, schemas: path, anonymous: true })
   const answer = await fetch(`${url}/events`, { method: 'POST', body: JSON.stringify(placed(1)) })
   expect(await answer.text()).toContain("schema of 'placed': never")
 })

@@ -22,6 +22,10 @@ export const TOKENS = {
 }
 
 export const bearer = (token: string) => ({ authorization: `Bearer ${token}` })
+/** How KurrentDB's clients send a token. */
+export const basic = (password: string) => ({
+  authorization: `Basic ${Buffer.from(`user:${password}`).toString('base64')}`,
+})
 export const FOLLOW = { accept: 'text/event-stream' }
 export const PLACED = { entity: 'order:1', fact: 'placed' }
 
@@ -101,9 +105,15 @@ interface Setup extends ServeOptions {
   readonly http?: 1 | 2
 }
 
+/** Opens a server that has no credentials of its own to callers without a token, for tests of other subjects. */
+export const openUnlessGuarded = (options: ServeOptions = {}): ServeOptions => ({
+  anonymous: (options.tokens ?? options.jwt ?? options.tls?.ca) === undefined,
+  ...options,
+})
+
 export async function served(setup: Setup = {}): Promise<Served> {
   const { store = await memoryStore(), limits, http = 1, ...options } = setup
-  const settings = serveOptions({ port: 0, ...options })
+  const settings = serveOptions({ port: 0, ...openUnlessGuarded(options) })
   const serving = await listen(store, settings, { ...LIMITS, pollMs: 20, ...limits })
   const port = Number(new URL(serving.url).port)
   const callers: { destroy(): void }[] = []

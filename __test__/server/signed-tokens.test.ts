@@ -44,6 +44,8 @@ const statusFor = async (server: Served, token: string) => (await read(server, t
 const withSecret = (more?: object) =>
   served({ jwt: { secret: fileWith(`${SECRET}\r\n`) }, ...more })
 
+const claimless = (claims?: object) => signed({ tetralog: undefined, ...claims })
+
 /** Opens a stream in each protocol. */
 async function streamsOf(server: Served, token: string) {
   const http = await server.open('/events', { headers: { ...FOLLOW, ...bearer(token) } })
@@ -60,13 +62,13 @@ async function streamsOf(server: Served, token: string) {
 }
 
 describe('with a secret', () => {
-  test('a token with only exp and sub may append in every protocol, and nobody else may read', async () => {
-    const server = await withSecret()
-    const token = signed()
+  test('with defaultRight, a token with only exp and sub may append in every protocol', async () => {
+    const server = await served({ jwt: { secret: fileWith(SECRET), defaultRight: 'append' } })
+    const token = claimless()
     expect((await server.call('/events', { headers: bearer(token), body: PLACED })).status).toBe(
       201,
     )
-    const store = await connected(server.url, { token: signed({ sub: 'rpc' }) })
+    const store = await connected(server.url, { token: claimless({ sub: 'rpc' }) })
     await store.append(PLACED)
     await rejected(() => store.delete(PLACED.entity), 'ERR_FORBIDDEN', { needed: 'admin' })
     const append = (token: string) =>
@@ -76,10 +78,35 @@ describe('with a secret', () => {
           appending(randomUUID(), [proposed()]),
         ),
       )
-    expect(await append(signed({ sub: 'grpc' }))).toBe('OK')
+    expect(await append(claimless({ sub: 'grpc' }))).toBe('OK')
     expect(await append(signed({}, `${SECRET}!`))).toBe('UNAUTHENTICATED')
     expect((await server.call('/events')).status).toBe(401)
     expect(await server.store.head()).toBe(2)
+  })
+
+  test("defaultRight admits neither a claim without a pattern, nor a misplaced one, nor a provider's token", async () => {
+    const key = providerKey()
+    const jwks = fileWith(JSON.stringify({ keys: [key.jwk] }))
+    const secret = fileWith(SECRET)
+    const server = await served({ jwt: { ...PROVIDER, jwks, secret, defaultRight: 'read' } })
+    const session = await server.call('/session', { headers: bearer(claimless()) })
+    expect(session.json).toEqual({ right: 'read' })
+    for (const token of [
+      signed({ tetralog: { right: 'read', entity: undefined } }),
+      claimless({ right: 'read', entity: 'a' }),
+      claimless({ iss: PROVIDER.issuer, aud: PROVIDER.audience }),
+      key.sign({ tetralog: undefined }),
+    ])
+      expect(await statusFor(server, token)).toBe(401)
+  })
+
+  test('an empty list of patterns covers no event', async () => {
+    const server = await withSecret()
+    await server.store.append(PLACED)
+    for (const limits of [{ entity: [] }, { scope: [] }]) {
+      const answer = await read(server, signed({ tetralog: { right: 'read', ...limits } }))
+      expect(answer.text).not.toContain(PLACED.entity)
+    }
   })
 
   test('each wrong token is refused with its reason', async () => {
@@ -97,13 +124,22 @@ describe('with a secret', () => {
       [providerKey().sign(), 'algorithm'],
       ['eyJhbGciOiJIUzI1NiJ.e30.AAAA', 'refused'],
       [signed({ exp: Date.now() }), 'milliseconds'],
-      [signed({ right: 'read', entity: 'a' }), 'not a known claim'],
-      [signed({ tetralog: { right: 'read' }, entity: 'a' }), 'entity is not a known claim'],
-      [signed({ tetralog: { right: 'read' }, 'tetralog.scope': 'a' }), 'tetralog.scope is not'],
-      [signed({ Tetralog: { right: 'read' } }), 'not a known claim'],
-      [signed({ app_metadata: { tetralog: { right: 'read' } } }), 'app_metadata.tetralog is not'],
-      [signed({ custom: ['{"tetralog":{}}'] }), 'custom.tetralog is not'],
-      [signed({ access: '{"right":"read"}' }), 'access.right is not'],
+      [claimless(), 'lacks the claim'],
+      [claiming({ right: 'read', entity: undefined }), "{ right: 'read', all: true }"],
+      [claiming({ right: 'admin' }), "{ right: 'admin', all: true }"],
+      [claiming({ right: 'read', all: false }), 'has no pattern'],
+      [claiming({ right: 'read', all: 'false' }), 'tetralog.all must'],
+      [claiming({ right: 'read', all: true, entity: 'a' }), 'cannot be combined'],
+      [claiming({ right: 'read', entity: { prefix: undefined } }), 'tetralog.entity'],
+      [signed({ tetralog: { right: 'read' }, entity: 'a' }), 'has no pattern'],
+      [claimless({ right: 'read', entity: 'a' }), 'not a known claim'],
+      [claimless({ Tetralog: { right: 'read' } }), 'not a known claim'],
+      [
+        claimless({ app_metadata: { tetralog: { right: 'read' } } }),
+        'app_metadata.tetralog is not',
+      ],
+      [claimless({ custom: ['{"tetralog":{}}'] }), 'custom.tetralog is not'],
+      [claimless({ access: '{"right":"read"}' }), 'access.right is not'],
       [claiming(['{"right":"read"}', '{"right":"admin"}']), 'tetralog must'],
       [claiming('{"right":"read",'), 'tetralog must'],
       [claiming(null), 'tetralog must'],
@@ -187,16 +223,19 @@ describe('with a secret', () => {
     expect(await tetralog(['read', url, '--token', token])).toMatchObject({ code: 0 })
     expect((await tetralog(['info', url, '--token', token])).stderr).toContain('limited')
     const made = JSON.parse(
-      (await tetralog(['token', ...secret, '--json', '--expires', '2d'])).stdout,
+      (await tetralog(['token', ...secret, '--all', '--json', '--expires', '2d'])).stdout,
     )
     const claims = JSON.parse(Buffer.from(made.token.split('.')[1], 'base64url').toString())
     expect(claims).toMatchObject({ jti: made.jti, exp: Date.parse(made.expiresAt) / 1000 })
     expect(Math.round((claims.exp - claims.iat) / 3600)).toBe(48)
     for (const [words, problem] of [
       [[], '--jwt-secret is missing'],
-      [['--jwt-secret', SECRET], '--jwt-secret must be the path'],
+      [secret, '--all for the whole store'],
+      [[...secret, '--all', '--entity', 'a'], '--all cannot be combined'],
+      [[temporaryFolder(), ...secret], 'leave out DIR'],
+      [['--all', '--jwt-secret', SECRET], '--jwt-secret must be the path'],
       [[...secret, '--expires', '1y'], '--expires'],
-      [[...secret, '--right', 'write'], '--right'],
+      [[...secret, '--all', '--right', 'write'], '--right'],
       [[...secret, '--right', 'append', '--scope', 'a/*'], '--entity is needed'],
     ] as const) {
       expect(await tetralog(['token', ...words])).toMatchObject({
@@ -220,7 +259,11 @@ describe('with an identity provider', () => {
       expect(await statusFor(server, sign())).toBe(200)
       expect(await statusFor(server, sign({}, { kid: undefined }))).toBe(200)
     }
-    const usual = { iss: PROVIDER.issuer, aud: PROVIDER.audience, tetralog: { right: 'read' } }
+    const usual = {
+      iss: PROVIDER.issuer,
+      aud: PROVIDER.audience,
+      tetralog: { right: 'read', all: true },
+    }
     for (const token of [
       ...['iss', 'aud', 'exp', 'tetralog'].flatMap((claim) => [
         key.sign({ [claim]: undefined }),
@@ -311,6 +354,11 @@ test('bad options are refused at the start, without quoting a secret', async () 
     [{ jwt: {} }, 'jwt'],
     [{ jwt: { secret: SECRET } }, 'jwt.secret'],
     [{ jwt: { secret: fileWith('short\n') } }, 'jwt.secret'],
+    [{ jwt: { secret: fileWith(`${SECRET.slice(0, 31)}\n`) } }, 'jwt.secret'],
+    [{ jwt: { secret: fileWith(SECRET), defaultRight: 'admin' } }, 'jwt.defaultRight'],
+    [{ jwt: { ...PROVIDER, jwks: 'keys', defaultRight: 'read' } }, 'jwt.defaultRight'],
+    [{ jwt: { ...PROVIDER, secret: fileWith(SECRET), defaultRight: 'read' } }, 'jwt.defaultRight'],
+    [{ jwt: { secret: fileWith(SECRET) }, anonymous: true }, 'anonymous'],
     [{ jwt: { secret: fileWith(Buffer.alloc(32, 0xf0)) } }, 'jwt.secret'],
     [{ jwt: { secret: fileWith(`-----BEGIN PUBLIC KEY-----\n${SECRET}`) } }, 'jwt.secret'],
     [{ jwt: { jwks: 'keys', issuer: 'a' } }, 'jwt.audience'],
@@ -359,7 +407,7 @@ test.each([1, 2] as const)(
     }
     const preflight = { 'access-control-request-method': 'POST' }
     const other = { origin: `${origin}.example` }
-    const token = signed({ tetralog: { right: 'append' } })
+    const token = signed()
     const session = await server.call('/session', { body: { token } })
     const cookie = session.headers['set-cookie']?.[0]?.split(';')[0]
     expect(await ask(preflight, 'OPTIONS')).toEqual([204, origin])

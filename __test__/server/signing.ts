@@ -22,8 +22,16 @@ export function jwt(header: object, claims: object, signer: (text: string) => Bu
   return `${text}.${signer(text).toString('base64url')}`
 }
 
+/** Returns the claim with these limits, or for the whole store if there are none. */
+export const grant = (right: string, limits: object = {}) => ({
+  right,
+  ...(!('entity' in limits || 'scope' in limits) && { all: true }),
+  ...limits,
+})
+
+/** By default, the token may append everything. */
 export const signed = (claims: object = {}, secret = SECRET): string =>
-  jwt({ alg: 'HS256' }, { sub: 'somebody', ...claims }, (text) =>
+  jwt({ alg: 'HS256' }, { sub: 'somebody', tetralog: grant('append'), ...claims }, (text) =>
     createHmac('sha256', secret).update(text).digest(),
   )
 
@@ -38,7 +46,7 @@ export function providerKey(alg: 'ES256' | 'RS256' | 'EdDSA' = 'ES256') {
     EdDSA: () => generateKeyPairSync('ed25519', pem),
   }[alg]()
   const kid = randomUUID()
-  const usual = { iss: PROVIDER.issuer, aud: PROVIDER.audience, tetralog: { right: 'read' } }
+  const usual = { iss: PROVIDER.issuer, aud: PROVIDER.audience, tetralog: grant('read') }
   return {
     jwk: { ...createPublicKey(publicKey).export({ format: 'jwk' }), kid },
     sign: (claims?: object, header?: object) =>

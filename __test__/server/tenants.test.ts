@@ -14,7 +14,7 @@ import { connected } from '../rpc/processes.js'
 import { rawClient } from '../rpc/raw-client.js'
 import { bareClient } from './kurrent/bare.js'
 import { bearer, eventually, replaceFile, served } from './servers.js'
-import { fileWith, inSeconds, SECRET, signed } from './signing.js'
+import { fileWith, grant, inSeconds, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -260,7 +260,7 @@ describe('a client whose next token has other limits', () => {
       ['blue/1', 'red/1', 'red/2'].map((entity) => ({ entity, fact: 'booked' })),
     )
     let [jti, limits]: [number, object] = [0, { entity: 'red/*' }]
-    const token = () => signed({ jti: `${jti}`, tetralog: { right: 'append', ...limits } })
+    const token = () => signed({ jti: `${jti}`, tetralog: grant('append', limits) })
     let connections = 1
     const client = await connected(server.url, {
       token,
@@ -324,7 +324,7 @@ test('gossip names the other nodes only to a caller who may read the whole store
     const { messages } = await bareClient(url, headers).call(path, Buffer.alloc(5))
     return GossipResponse.decode(messages[0] as Buffer).members?.length
   }
-  const reader = bearer(signed({ tetralog: { right: 'read' } }))
+  const reader = bearer(signed({ tetralog: { right: 'read', all: true } }))
   await eventually(async () => expect(await membersFor(reader)).toBe(2))
   for (const headers of [{}, bearer('unknown'), bearer(tokenFor(ACME))])
     expect(await membersFor(headers)).toBe(1)

@@ -21,7 +21,7 @@ test.each([false, true])('a served store with shared: %s asks its own vault', as
   await using vault = await Store.memory()
   await using store = await Store.open(temporaryFolder(), { shared, encryption: { keys, vault } })
   await store.append([secretOf('a'), secretOf('b')])
-  const { url } = await store.serve({ port: 0 })
+  const { url } = await store.serve({ port: 0, anonymous: true })
   await store.erase('b')
   expect(await ask(url)).toEqual([200, { erased: ['b'] }])
   expect(await ask(url, 'subject=a%00b')).toMatchObject([400, { argument: 'subject' }])
@@ -40,7 +40,7 @@ test('the command reads a vault without master keys', { tags: 'slow' }, async ()
   const [path, vaultPath] = [temporaryFolder(), temporaryFolder()]
   const encryption = { keys, vault: await openStore(vaultPath) }
   const store = await openStore(path, { shared: true, encryption })
-  const command = startCommand(['serve', path, '--port', '0', '--vault', vaultPath])
+  const command = startCommand(['serve', path, '--port', '0', '--anonymous', '--vault', vaultPath])
   onTestFinished(() => void command.process.kill('SIGKILL'))
   const printed = collected(command.process.stdout as NodeJS.ReadableStream)
   const { url } = await eventually(() => JSON.parse(printed()))
@@ -68,7 +68,10 @@ test.each<[string, string, () => Promise<Store>]>([
 ])('the backup of a vault %s is %s', async (_, backup, open) => {
   const vault = await open()
   await using store = await Store.memory({ encryption: { keys, vault } })
-  expect(await statusAt((await store.serve({ port: 0 })).url)).toEqual({ id: vault.id, backup })
+  expect(await statusAt((await store.serve({ port: 0, anonymous: true })).url)).toEqual({
+    id: vault.id,
+    backup,
+  })
 })
 
 test('a connected vault reports the uploads of its server', { tags: 'slow' }, async () => {
@@ -81,7 +84,7 @@ test('a connected vault reports the uploads of its server', { tags: 'slow' }, as
     encryption: { keys, vault },
   })
   await store.append(secretOf('a'))
-  const serving = await store.serve({ port: 0 })
+  const serving = await store.serve({ port: 0, anonymous: true })
   const expected = { id: own.id, backup: 'bucket', bucket: { lagMs: 0 } }
   await eventually(async () => expect(await statusAt(serving.url)).toEqual(expected))
 })

@@ -9,25 +9,6 @@ import { bareClient } from './kurrent/bare.js'
 import { bearer, PLACED, served } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
-const LIMITED = { tetralog: { right: 'read', entity: 'acme/*' } }
-const WHOLE = { tetralog: { right: 'append' } }
-const ORIGINS = ['https://shop.example']
-
-test.each([
-  [[{}, WHOLE], [], 0],
-  [[LIMITED, WHOLE], ORIGINS, 0],
-  [[{}, { sub: 'other' }], ORIGINS, 1],
-  [[LIMITED, {}], [], 1],
-  [[{}, LIMITED], [], 1],
-])('the claims %j with the origins %j cause %i warnings', async (claims, origins, count) => {
-  const { call } = await served({ origins, jwt: { secret: fileWith(SECRET) } })
-  const warnings = await warningsOf('TETRALOG_TOKEN_UNLIMITED', async () => {
-    for (const one of claims)
-      expect((await call('/events', { headers: bearer(signed(one)) })).status).toBe(200)
-  })
-  expect(warnings).toHaveLength(count)
-})
-
 test("a PUT warns only if it drops a consumer's filter by omission", async () => {
   const { call } = await served()
   const counts: number[] = []
@@ -87,7 +68,7 @@ test.each<[string, number, (url: string) => Promise<unknown>]>([
 ])("without its store's schemas, a server warns of %s %i times", async (_, count, request) => {
   const store = await openStore(temporaryFolder(), { schemas: { placed: z.number() } })
   const warnings = await warningsOf('TETRALOG_UNCHECKED', async () => {
-    const { url, close } = await store.serve({ host: '127.0.0.1', port: 0 })
+    const { url, close } = await store.serve({ host: '127.0.0.1', port: 0, anonymous: true })
     await request(url)
     await request(url)
     await close()

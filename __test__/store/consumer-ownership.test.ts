@@ -24,7 +24,7 @@ const PLACED = { entity: 'order:1', fact: 'placed' }
 async function withClient() {
   const folder = temporaryFolder()
   const store = await openStore(folder)
-  const { url } = await store.serve({ port: 0, host: '127.0.0.1' })
+  const { url } = await store.serve({ port: 0, host: '127.0.0.1', anonymous: true })
   return { folder, store, client: await Store.connect(url) }
 }
 

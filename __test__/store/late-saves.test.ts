@@ -207,7 +207,9 @@ test('a consumer that is starting when the compaction asks it repeats no event',
 
 test('the consumers of a frozen process are asked at the same time', { tags: 'slow' }, async () => {
   const store = await openStore(temporaryFolder())
-  await using client = await Store.connect((await store.serve({ port: 0, host: '127.0.0.1' })).url)
+  await using client = await Store.connect(
+    (await store.serve({ port: 0, host: '127.0.0.1', anonymous: true })).url,
+  )
   shrinkTimeouts({ ownerReply: 500 })
   const { writer } = contextOf(client, 'test')
   const call = writer.call.bind(writer)

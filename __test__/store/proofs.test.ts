@@ -258,7 +258,9 @@ test.each([{ shared: false }, { shared: true }])(
     // The process that writes has no signer.
     if (shared) await open(folder, { shared, integrity: { keys } })
     const store = await open(folder, { shared })
-    const client = await connected((await store.serve({ host: '127.0.0.1', port: 0 })).url)
+    const client = await connected(
+      (await store.serve({ host: '127.0.0.1', port: 0, anonymous: true })).url,
+    )
     await client.append(eventsOf('a', 3))
     const since = await client.signHead()
     expect(since).toBe(await store.signHead())

@@ -469,7 +469,10 @@ testOfWriter(
   async () => {
     const { url } = await served({ jwt: { secret: fileWith(SECRET) } })
     const database = memoryDatabase()
-    for (const tetralog of [{ right: 'read' }, { right: 'append', entity: 'acme/*' }]) {
+    for (const tetralog of [
+      { right: 'read', all: true },
+      { right: 'append', entity: 'acme/*' },
+    ]) {
       const store = await connected(url, { token: signed({ tetralog }) })
       await rejected(() => counting(store, database), 'ERR_FORBIDDEN')
     }

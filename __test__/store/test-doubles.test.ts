@@ -150,7 +150,7 @@ describe.each([
 
   test('real and fake dates are the same in clocks, filters and payloads', async () => {
     const store = await memoryStore()
-    const serving = await store.serve({ port: 0 })
+    const serving = await store.serve({ port: 0, anonymous: true })
     const client = connect(serving.url)
     fake()
     for (const date of [real, new Date(5)])

@@ -207,7 +207,7 @@ test('a client binds a restored store again before it uses a cached key', {
 }, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const portOf = async (served: Store) =>
-    Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
+    Number(new URL((await served.serve({ port: 0, host: '127.0.0.1', anonymous: true })).url).port)
   const [served, vault] = [await openStore(temporaryFolder()), await openStore(temporaryFolder())]
   const relay = await relayTo(await portOf(served))
   const client = await connect(relay.url, { encryption: { keys, vault } })
@@ -293,7 +293,9 @@ describe('acceptVault()', () => {
       subjectsWithOtherKeys: [],
     })
     const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })
-    const client = await connect(url, { token: signed({ tetralog: { right: 'append' } }) })
+    const client = await connect(url, {
+      token: signed({ tetralog: { right: 'append', all: true } }),
+    })
     await expect(client.acceptVault(encryption)).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' })
   })
 })
@@ -326,7 +328,7 @@ describe('a limited token', () => {
     expect(await store.erase('acme/2')).toEqual(erasure(0, 'undeclared'))
     await expect(
       connect(url, {
-        token: signed({ tetralog: { right: 'append' } }),
+        token: signed({ tetralog: { right: 'append', all: true } }),
         encryption: { keys, vault: beforeErasure },
       }),
     ).rejects.toMatchObject(OLDER)

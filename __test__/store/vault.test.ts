@@ -365,7 +365,7 @@ test('a client stops when its vault is restored, and puts back a key in use once
 }, async () => {
   allowWarnings('TETRALOG_VAULT', ...OUTAGE_WARNINGS)
   const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
-  const first = await served.serve({ port: 0, host: '127.0.0.1' })
+  const first = await served.serve({ port: 0, host: '127.0.0.1', anonymous: true })
   const relay = await relayTo(Number(new URL(first.url).port))
   const vault = await connect(relay.url, {})
   const store = await storeWith(vault)
@@ -373,7 +373,9 @@ test('a client stops when its vault is restored, and puts back a key in use once
   await served.backup(backup)
   await store.append(secretOf('b', 2))
   const restored = await openStore(backup)
-  relay.target = Number(new URL((await restored.serve({ port: 0, host: '127.0.0.1' })).url).port)
+  relay.target = Number(
+    new URL((await restored.serve({ port: 0, host: '127.0.0.1', anonymous: true })).url).port,
+  )
   relay.reset()
   await vi.waitFor(async () => expect(await vault.head()).toBe(0), 20_000)
   await expect(store.append(secretOf('b', 3))).rejects.toMatchObject({ reason: 'vault' })
@@ -389,7 +391,9 @@ test('a subscription and a projection outlast an outage of the vault', {
 }, async () => {
   allowWarnings(...OUTAGE_WARNINGS)
   const served = await memoryVault()
-  const port = Number(new URL((await served.serve({ port: 0, host: '127.0.0.1' })).url).port)
+  const port = Number(
+    new URL((await served.serve({ port: 0, host: '127.0.0.1', anonymous: true })).url).port,
+  )
   const relay = await relayTo(port)
   const store = await storeWith(
     await connect(relay.url, { timeoutMs: 1500, connectTimeoutMs: 20_000 }),

@@ -2,7 +2,7 @@
 import { Store } from '../../index.js'
 
 const store = await Store.open(process.argv[2] as string)
-const { url } = await store.serve({ host: '127.0.0.1', port: 0 })
+const { url } = await store.serve({ host: '127.0.0.1', port: 0, anonymous: true })
 process.on('message', () => process.send?.(process.cpuUsage()))
 process.on('disconnect', () => void store.close())
 process.send?.(url)

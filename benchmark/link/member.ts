@@ -26,7 +26,7 @@ const orders = {
 
   async serve(path: string): Promise<string> {
     const store = await Store.open(path)
-    return (await store.serve({ host: '127.0.0.1', port: 0 })).url
+    return (await store.serve({ host: '127.0.0.1', port: 0, anonymous: true })).url
   },
 
   appendUntil: (work: Work, end: number) => callers.appendUntil(work, end),

@@ -1,9 +1,27 @@
 // @ts-check
-// The form for signing in with a token, and the button for signing out.
+// Signing in with a token or the server's link, and the button for signing out.
 import { go, here, showAgain, to } from '../address.js'
 import { fill, h, say } from '../dom.js'
 import { messageOf } from '../parts.js'
-import { session, signIn, signOut } from '../session.js'
+import { readSession, session, signIn, signOut } from '../session.js'
+
+/** Why the link did not sign the user in. The form shows it once. */
+let linkRefusal = ''
+
+/**
+ * Redeems the code in the address, if it is the server's sign-in link. A used link is no failure for a user who is signed in.
+ * @param {AbortSignal} signal
+ */
+export async function signInWithLink(signal) {
+  const { path, query } = here()
+  const code = query.get('code')
+  if (path !== 'sign-in' || code === null) return
+  history.replaceState(null, '', to(''))
+  await signIn({ code }).catch(async (error) => {
+    await readSession(signal)
+    if (session.right === null) linkRefusal = messageOf(error)
+  })
+}
 
 /** @type {import('../parts.js').View} */
 export function signInView(query) {
@@ -15,12 +33,13 @@ export function signInView(query) {
     autofocus: true,
     'aria-describedby': 'refusal',
   })
-  const refusal = h('p', { id: 'refusal', class: 'error', role: 'alert' })
+  const refusal = h('p', { id: 'refusal', class: 'error', role: 'alert' }, linkRefusal)
+  linkRefusal = ''
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault()
     fill(refusal)
     try {
-      await signIn(input.value.trim())
+      await signIn({ token: input.value.trim() })
     } catch (error) {
       fill(refusal, messageOf(error))
       input.ariaInvalid = 'true'
@@ -42,7 +61,9 @@ export function signInView(query) {
       reason,
       ' ',
       h('code', {}, 'tetralog serve'),
-      ' prints an admin token when it starts. Other tokens are in the server’s token file.',
+      ' prints a link that signs you in, and ',
+      h('code', {}, 'tetralog token DIR'),
+      ' prints the token that the server has generated. Others are in its token file.',
     ),
     h('div', { class: 'field' }, h('label', { for: 'token' }, 'Token'), input),
     refusal,

@@ -2,12 +2,13 @@
 import json, os, pathlib, urllib.request
 
 URL = os.environ["TETRALOG_URL"] + "/consumers/mails/"
+HEADERS = {"Authorization": "Bearer " + os.environ["TETRALOG_TOKEN"], "Content-Type": "application/json"}
 OUTBOX = pathlib.Path(os.environ["SHOP_OUTBOX"])
 direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def call(action, body):
-    request = urllib.request.Request(URL + action, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    request = urllib.request.Request(URL + action, json.dumps(body).encode(), HEADERS)
     with direct.open(request, timeout=60) as response:
         return json.load(response)
 

@@ -19,9 +19,9 @@ export async function runPythonWorker(
   if (script === undefined || spawnSync('python3', ['--version']).status !== 0) return
   const store = await Store.open(path, { shared: true, lockTimeoutMs: 30_000 })
   try {
-    const { url } = await store.serve({ host: '127.0.0.1', port: 0 })
+    const { url, token } = await store.serve({ host: '127.0.0.1', port: 0 })
     if (signal.aborted) return
-    const env = { ...process.env, TETRALOG_URL: url, SHOP_OUTBOX: outbox }
+    const env = { ...process.env, TETRALOG_URL: url, TETRALOG_TOKEN: token, SHOP_OUTBOX: outbox }
     const python = spawn('python3', [script], { env, stdio: 'inherit' })
     signal.addEventListener('abort', () => python.kill())
     await once(python, 'exit')

@@ -116,7 +116,7 @@ export function explainServerError(call: ServerCall, error: TetralogError): stri
     const { token, source } = tokenOf(call)
     const needs = `this needs the permission '${error.needed}' at ${url}`
     if (token === undefined)
-      return `${needs}: pass a token that has it with --token or TETRALOG_TOKEN`
+      return `${needs}: pass a token that has it with --token or TETRALOG_TOKEN. On the server's machine, pass the store's directory instead of the URL, or get the token from 'tetralog token DIR'`
     // For a signed token, the server's own message says why it was refused, or what it is limited to.
     if (/^ey[\w-]+\.[\w-]+\.[\w-]*$/.test(token)) return error.message
     // Any other token that the server knows has at least the permission to read.

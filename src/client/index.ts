@@ -70,9 +70,9 @@ export type { Client, ClientOptions, DecryptOption }
  * ```ts
  * import { connect } from 'tetralog/client'
  *
- * const { url } = await store.serve({ port: 0 }) // stands in for `npx tetralog serve`
+ * const { url, token } = await store.serve({ port: 0 }) // stands in for `npx tetralog serve`
  *
- * const client = connect(url)
+ * const client = connect(url, { token })
  * await client.append({ entity: 'order:1', fact: 'placed', payload: { total: 30 } })
  * console.log((await client.latest('order:1'))?.fact) // placed
  * ```

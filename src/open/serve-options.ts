@@ -7,7 +7,7 @@ import type { MessagePort } from 'node:worker_threads'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { plainLine } from '../base/plain-text.js'
-import { boolean, integer, readFields } from '../base/validate/options.js'
+import { boolean, integer, oneOf, readFields } from '../base/validate/options.js'
 
 const DEFAULT_PORT = 2113
 const MAX_NAME_LENGTH = 100
@@ -27,6 +27,7 @@ export interface ServeSettings {
   readonly origins: readonly string[]
   readonly schemas: string | undefined
   readonly name: string | undefined
+  readonly anonymous: boolean
   readonly insecure: boolean
 }
 
@@ -34,6 +35,8 @@ export interface JwtSettings {
   readonly secret: string | undefined
   /** A path or a URL. */
   readonly jwks: string | undefined
+  /** The permission of a token that is signed with `secret`, and lacks the claim. */
+  readonly defaultRight: 'read' | 'append' | undefined
   /** The requirements for an identity provider's tokens. Without `jwks`, the provider signs with `secret`. */
   readonly provider:
     | {
@@ -55,6 +58,9 @@ export function isLoopback(host: string): boolean {
   return LOOPBACK.check(host, family === 4 ? 'ipv4' : 'ipv6')
 }
 
+export const hasOwnTokens = ({ tokens, jwt }: ServeSettings): boolean =>
+  (tokens ?? jwt) !== undefined
+
 export function serveOptions(options: unknown = {}): ServeSettings {
   const given = readFields(options, 'options', [
     'host',
@@ -65,6 +71,7 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     'origins',
     'schemas',
     'name',
+    'anonymous',
     'insecure',
   ])
   const settings: ServeSettings = {
@@ -76,14 +83,23 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     origins: [given.origins ?? []].flat().map(originOf),
     schemas: given.schemas === undefined ? undefined : moduleOf(given.schemas),
     name: given.name === undefined ? undefined : nameOf(given.name),
+    anonymous: boolean(given.anonymous ?? false, 'options.anonymous'),
     insecure: boolean(given.insecure ?? false, 'options.insecure'),
   }
-  const { host, tls, tokens, jwt, insecure } = settings
-  const needed = { tls, tokens: tokens ?? jwt ?? tls?.ca }
-  const missing = (['tls', 'tokens'] as const).filter((name) => needed[name] === undefined)
-  if (host !== undefined && !isLoopback(host) && missing.length > 0 && !insecure) {
-    const problem = `is ${describe(host)}, which other machines may reach: set ${missing.join(' and ')} too, or insecure: true if the network protects the store`
-    throw Object.assign(invalidArgument('options.host', problem), { missing })
+  const { host, tls, anonymous, insecure } = settings
+  if (anonymous && hasOwnTokens(settings)) {
+    throw invalidArgument(
+      'options.anonymous',
+      'lets every caller read and append, whatever its token allows: leave it out, or leave out tokens (--tokens) and jwt (--jwt-secret, --jwks)',
+    )
+  }
+  const isProtected = tls !== undefined && !anonymous
+  if (host !== undefined && !isLoopback(host) && !isProtected && !insecure) {
+    const remedy = anonymous
+      ? 'leave out anonymous (--anonymous)'
+      : 'set tls (--tls-cert and --tls-key)'
+    const problem = `is ${describe(host)}, which other machines may reach: ${remedy}, or set insecure: true (--insecure) if the network protects the store`
+    throw invalidArgument('options.host', problem)
   }
   return settings
 }
@@ -112,7 +128,14 @@ function jwtOf(value: unknown): JwtSettings {
   // A string may be the secret itself, and the next check would quote it.
   if (typeof value === 'string')
     throw invalidArgument('options.jwt', 'must be an object, like { secret: path }')
-  const given = readFields(value, 'options.jwt', ['secret', 'jwks', 'issuer', 'audience', 'claim'])
+  const given = readFields(value, 'options.jwt', [
+    'secret',
+    'jwks',
+    'issuer',
+    'audience',
+    'claim',
+    'defaultRight',
+  ])
   const secret = given.secret === undefined ? undefined : pathOf(given.secret, 'options.jwt.secret')
   const textOf = (text: unknown, name: keyof typeof given): string => {
     const line = typeof text === 'string' ? plainLine(text) : ''
@@ -127,11 +150,21 @@ function jwtOf(value: unknown): JwtSettings {
     return [first, ...rest].map((text) => textOf(text, name))
   }
   const hasProvider = (given.jwks ?? given.issuer ?? given.audience ?? given.claim) !== undefined
+  const signsWithSecret = secret !== undefined && given.jwks === undefined
+  const defaultRight =
+    given.defaultRight === undefined
+      ? undefined
+      : oneOf(given.defaultRight, 'options.jwt.defaultRight', ['read', 'append'] as const)
+  if (defaultRight !== undefined && (secret === undefined || (hasProvider && signsWithSecret))) {
+    throw invalidArgument(
+      'options.jwt.defaultRight',
+      "is for tokens that you sign with a secret of your own, not for an identity provider's: leave it out, and let the provider add the claim",
+    )
+  }
   if (!hasProvider) {
-    if (secret !== undefined) return { secret, jwks: undefined, provider: undefined }
+    if (secret !== undefined) return { secret, jwks: undefined, defaultRight, provider: undefined }
     throw invalidArgument('options.jwt', 'needs secret, or jwks with issuer and audience')
   }
-  const signsWithSecret = secret !== undefined && given.jwks === undefined
   const jwks = signsWithSecret ? undefined : keySetOf(textOf(given.jwks, 'jwks'))
   const claim = given.claim === undefined ? undefined : textOf(given.claim, 'claim')
   if (claim?.split('.')[0] === 'user_metadata') {
@@ -141,6 +174,7 @@ function jwtOf(value: unknown): JwtSettings {
   return {
     secret,
     jwks,
+    defaultRight,
     provider: { issuers: listOf('issuer'), audiences: listOf('audience'), claim },
   }
 }
@@ -197,7 +231,7 @@ function pathOf(value: unknown, argument: string): string {
 }
 
 export interface ListenSettings extends ServeSettings {
-  /** The `admin` token of a server without a token file. By default a new one is generated. */
+  /** The generated `admin` token. By default, the server makes a new one. */
   readonly ownToken?: string | undefined
   /** Set only by the command `tetralog serve`. */
   readonly nodeToken?: string | undefined

@@ -8,13 +8,13 @@ import { now } from '../base/platform.js'
 import { warn } from '../base/warnings.js'
 import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
-import type { StoreContext } from '../log/context.js'
+import type { StoreContext, WriterContext } from '../log/context.js'
 import type { Declarations } from '../log/personal/read/declarations.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { RpcConnection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
 import { WRITER_CALLS } from './handlers.js'
-import type { ListenSettings } from './serve-options.js'
+import { hasOwnTokens, type ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
 import { vaultPortOf } from './vault-port.js'
 
@@ -24,6 +24,8 @@ import { vaultPortOf } from './vault-port.js'
 export type ServerThreadData = {
   readonly settings: ListenSettings
   readonly logLevel: LogLevel | undefined
+  /** The directory that keeps the generated token, unless that stays in memory. */
+  readonly tokenDirectory: string | undefined
   /** The facts that the program itself declares as personal. */
   readonly personal: Declarations | undefined
 } & (
@@ -83,7 +85,7 @@ export async function serve(
     unregister()
   }
   const unregister = shutdown.add('servers', close)
-  const { url, token } = await thread.listening.catch((error: unknown) => {
+  const { url, token, signInUrl } = await thread.listening.catch((error: unknown) => {
     unregister()
     throw error
   })
@@ -106,7 +108,7 @@ export async function serve(
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
   failure.catch(unregister)
-  return { serving: { url, token, close }, failure }
+  return { serving: { url, token, signInUrl, close }, failure }
 }
 
 interface ServerThread {
@@ -114,6 +116,15 @@ interface ServerThread {
   /** Resolves with the error, if there was one. */
   readonly ended: Promise<Error | undefined>
   end(): void
+}
+
+/**
+ * A server with tokens of its own gets no lasting one, which its token file could not revoke. A protected store gets none
+ * because it does not trust those who can write its directory.
+ */
+function tokenDirectoryOf(context: StoreContext, settings: ListenSettings): string | undefined {
+  if (hasOwnTokens(settings) || context.info.readOnly || context.integrity) return undefined
+  return context.shared?.directory ?? (context as WriterContext).directory
 }
 
 function startServer(
@@ -129,6 +140,7 @@ function startServer(
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)
   const logLevel = logger?.level
+  const tokenDirectory = tokenDirectoryOf(context, given)
   const personal =
     context.queue.declarations.own.size > 0 ? context.queue.declarations.own : undefined
   const served: ServerThreadData =
@@ -136,6 +148,7 @@ function startServer(
       ? {
           settings,
           logLevel,
+          tokenDirectory,
           personal,
           key: session.addon.key(),
           path,
@@ -143,7 +156,7 @@ function startServer(
           port,
           maxPayloadBytes: context.queue.maxPayloadBytes,
         }
-      : { settings, logLevel, personal, shared: options as typeof shared, node }
+      : { settings, logLevel, tokenDirectory, personal, shared: options as typeof shared, node }
   const worker = startThread(
     'server',
     served,

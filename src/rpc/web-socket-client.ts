@@ -49,7 +49,7 @@ export function transportOpener({ ca, cert, key }: TlsSettings): OpenTransport {
       onAbort(signal, () => socket.terminate())
       socket.on('open', () => resolve(overWebSocket(socket, raw)))
       socket.on('unexpected-response', async (_, response) => {
-        reject(errorForResponse(url, response, await problemIn(response), token !== undefined))
+        reject(errorForResponse(url, response, await problemIn(response)))
         socket.terminate()
       })
       socket.on('error', (error: NodeJS.ErrnoException) => {
@@ -96,7 +96,6 @@ function errorForResponse(
   { href }: URL,
   { statusCode = 0, statusMessage }: IncomingMessage,
   problem: Problem | undefined,
-  hasToken: boolean,
 ): Error {
   const status = `it answers ${statusCode} ${statusMessage}`
   if (problem === undefined) {
@@ -107,8 +106,8 @@ function errorForResponse(
         : `${status}, and does not look like a Tetralog server. A proxy must forward WebSockets${scheme}`
     return fromData(unreachable(href, reason))
   }
-  if (statusCode === 401 && hasToken) {
-    // The server says whether the token is unknown, expired or revoked.
+  if (statusCode === 401) {
+    // The server says whether the token is missing, unknown, expired or revoked.
     const message = `Connecting to ${href} needs the permission 'read'. ${problem.detail}`
     return fromData({
       code: 'ERR_FORBIDDEN',
@@ -117,8 +116,7 @@ function errorForResponse(
       ...(problem.isTokenExpired && { isTokenExpired: true }),
     })
   }
-  if (statusCode === 401 || statusCode === 403)
-    return forbidden(`Connecting to ${href}`, 'read', undefined)
+  if (statusCode === 403) return forbidden(`Connecting to ${href}`, 'read', undefined)
   if (statusCode === 503 && problem.code === 'ERR_JOURNAL')
     return overloaded(`The server at ${href} is not ready. ${problem.detail}`)
   if (statusCode === 429 || (statusCode === 503 && problem.code !== 'ERR_UNREACHABLE'))

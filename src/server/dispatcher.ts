@@ -68,7 +68,7 @@ export class Dispatcher implements Responder {
     limits: Limits,
     gate: AcceptGate,
     connections: () => number,
-    { vaultPort, name, origins, logger, payloadSchemas }: DispatchSettings,
+    { vaultPort, name, origins, anonymous, logger, payloadSchemas }: DispatchSettings,
   ) {
     const memory: MemoryBudget = new MemoryBudget(limits.allBodyBytes, (level) => {
       const fields = { bytes: memory.used, limit: memory.limit }
@@ -77,7 +77,7 @@ export class Dispatcher implements Responder {
     this.#gate = gate
     const sessions = SessionReads.of(store)
     this.#sessions = sessions
-    const kurrent = kurrentServices((limited) => this.#stores.of(limited), access.needsToken)
+    const kurrent = kurrentServices((limited) => this.#stores.of(limited), !anonymous)
     this.#grpc = new GrpcService([EVENTFOLD, ...kurrent], {
       limits: GRPC_LIMITS,
       memory,

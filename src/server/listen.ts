@@ -11,9 +11,11 @@ import type { Store } from '../store.js'
 import type { Serving } from '../types/serving.js'
 import { Access } from './core/access.js'
 import { tlsServer } from './core/certificates.js'
+import { newToken } from './core/generated-token.js'
 import { LIMITS, type Limits } from './core/limits.js'
 import { Port } from './core/port.js'
-import { newToken, Tokens } from './core/tokens.js'
+import { SignInCode } from './core/sign-in-code.js'
+import { Tokens } from './core/tokens.js'
 import { Dispatcher, type DispatchSettings } from './dispatcher.js'
 
 /** Serves a store until `close()`, which leaves the store open. Only tests pass `limits`. */
@@ -23,11 +25,10 @@ export async function listen(
   limits: Limits = LIMITS,
 ): Promise<Serving> {
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
-  const allowsOrigins = settings.origins.length > 0
   const signed =
-    settings.jwt &&
-    new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt, allowsOrigins)
-  const access = new Access(tokens, signed, settings, store.id)
+    settings.jwt && new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt)
+  const code = new SignInCode(limits.signInCodeMs)
+  const access = new Access(tokens, signed, code, settings, store.id)
   const gate = new AcceptGate()
   const dispatcher = new Dispatcher(
     store,
@@ -57,7 +58,7 @@ export async function listen(
     if (tls !== undefined) watches.push(tls.stop)
     port = new Port(dispatcher, limits, gate, tls?.server)
     const url = urlOf(settings, await port.listen(settings.host, settings.port))
-    return { url, token: tokens.own, close }
+    return { url, token: tokens.own, signInUrl: `${url}/#/sign-in?code=${code.text}`, close }
   } catch (error) {
     await close()
     throw error

@@ -41,14 +41,12 @@ export interface ErrorDetails {
   /**
    * An argument is invalid, and the call did nothing. `argument` is its path, such as `events[3].payload.total`, and
    * `suggestion` is the likely name of a mistyped option. `issues` is present if a schema rejected a payload. If one of
-   * your getters threw, that error is the `cause`. `missing` lists the options that `serve()` needs for a `host` that other
-   * machines may reach.
+   * your getters threw, that error is the `cause`.
    */
   ERR_INVALID_ARGUMENT: {
     argument: string
     suggestion: string | undefined
     issues?: readonly PayloadIssue[]
-    missing?: readonly ('tls' | 'tokens')[]
   }
   /** The `argument` has the size `actual`, which exceeds `limit`. */
   ERR_LIMIT_EXCEEDED: { argument: string; limit: number; actual: number }

@@ -3,8 +3,8 @@
 /** The options of {@link Store.serve}. */
 export interface ServeOptions {
   /**
-   * The address to listen on. Any address other than loopback requires both `tls` and a form of authentication
-   * (`tokens`, `jwt` or `tls.ca`), or else `insecure`. Default: `127.0.0.1` and `::1`.
+   * The address to listen on. Any address other than loopback requires `tls`, or else `insecure`.
+   * Default: `127.0.0.1` and `::1`.
    */
   readonly host?: string | undefined
   /** The port to listen on. With 0, the system picks a free one. Default: 2113. */
@@ -18,13 +18,12 @@ export interface ServeOptions {
     | { readonly cert: string; readonly key: string; readonly ca?: string | undefined }
     | undefined
   /**
-   * The path of the token file. Each line has a permission, a token and a name, as in `append Zk3v… shop`. With this
-   * option, every caller needs a token. The file is reloaded when it changes.
+   * The path of the token file. Each line has a permission, a token and a name, as in `append Zk3v… shop`. The file
+   * is reloaded when it changes.
    */
   readonly tokens?: string | undefined
   /**
-   * Accepts signed tokens (JWT). Set `secret`, or `jwks` with `issuer` and `audience`, or both. With this option, every
-   * caller needs a token.
+   * Accepts signed tokens (JWT). Set `secret`, or `jwks` with `issuer` and `audience`, or both.
    */
   readonly jwt?:
     | {
@@ -41,6 +40,11 @@ export interface ServeOptions {
          * `tetralog`.
          */
         readonly claim?: string | undefined
+        /**
+         * The permission, for the whole store, of a token that is signed with `secret` and lacks the claim `tetralog`, as
+         * EventfoldDB's tokens do. By default, such a token is refused.
+         */
+        readonly defaultRight?: 'read' | 'append' | undefined
       }
     | undefined
   /**
@@ -56,9 +60,11 @@ export interface ServeOptions {
   /** The store's name in the web console, such as `staging`. It is visible without a token. */
   readonly name?: string | undefined
   /**
-   * Allows a `host` other than loopback without TLS or without authentication. Without authentication, anyone who can
-   * reach the port may read and append. Default: `false`.
+   * Lets callers without a token read and append everything. KurrentDB's clients need this, because they send no
+   * credentials without TLS. It cannot be combined with `tokens` or `jwt`. Default: `false`.
    */
+  readonly anonymous?: boolean | undefined
+  /** Allows a `host` other than loopback without TLS, or with `anonymous`. Default: `false`. */
   readonly insecure?: boolean | undefined
 }
 
@@ -66,8 +72,14 @@ export interface ServeOptions {
 export interface Serving {
   /** The server's address, such as `http://localhost:2113`. */
   readonly url: string
-  /** A token with `admin` permission. A new one is generated each time the server starts. */
+  /**
+   * A generated token with `admin` permission. It is kept in the file `.token` in the store's directory, so it survives a
+   * restart. It lasts only until the server stops if you set `tokens` or `jwt`, or if the store is read-only, protected or
+   * in memory.
+   */
   readonly token: string
+  /** A link that opens the web console, and signs it in with `token`. It works once, within an hour. */
+  readonly signInUrl: string
   /** Stops accepting requests, waits for running ones, and ends open streams. The store stays open. */
   close(): Promise<void>
 }

@@ -200,7 +200,7 @@ export interface Connection {
 export interface ConnectOptions<P = never>
   extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'onMissingField' | 'encryption'> {
   /**
-   * The access token. A server that listens only on loopback may allow reading and appending without one.
+   * The access token. A server needs one, unless it accepts your client certificate or has the option `anonymous`.
    *
    * If you pass a function, it is called for each connection, so it can return a renewed token. If it throws, that
    * attempt fails as it would in an outage.

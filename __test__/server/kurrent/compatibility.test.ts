@@ -12,8 +12,7 @@ import {
   ReadRequest,
   ReadResponse,
 } from '../../../src/server/kurrent/messages/streams.js'
-import { allowWarnings, warningsOf } from '../../helpers/warnings.js'
-import { served } from '../servers.js'
+import { basic, served } from '../servers.js'
 import { fileWith, SECRET, signed } from '../signing.js'
 import { bareClient, framed, proposed, STREAMS } from './bare.js'
 
@@ -144,10 +143,7 @@ test.each([
 ])('the metadata %s leaves %i of 3 events', async (text, count) => {
   const { client } = await withClient()
   await client.append('a-1', several(3))
-  const warnings = await warningsOf('TETRALOG_METADATA_IGNORED', () =>
-    client.append('$$a-1', metadata(text)),
-  )
-  expect(warnings).toHaveLength(count === 3 ? 1 : 0)
+  await client.append('$$a-1', metadata(text))
   for (const name of ['a-1', '$ce-a']) expect(await client.read(name)).toHaveLength(count)
 })
 
@@ -162,7 +158,6 @@ test.each([
   ['{"id":12345678901234567890,"$tb":0}', '{"id":12345678901234567890,"$tb":1}'],
   ['{"$maxAge":1.0,"own":1.0}', '{"own":1.0,"$tb":1}'],
 ])('the metadata %s ends a soft delete as %s', async (given, stored) => {
-  if (given.includes('$maxAge')) allowWarnings('TETRALOG_METADATA_IGNORED')
   const { client } = await withClient()
   await client.append('a')
   await client.remove('Delete', 'a')
@@ -194,4 +189,28 @@ test("a refused append is explained in KurrentDB's terms", async () => {
   expect(inKurrentTerms(error)).toMatch(
     /^The member 'total' in the data of event 1 of the append does not fit the schema/,
   )
+})
+
+test.each([
+  ['$$a', '{"$acl":{"$r":"sales"}}'],
+  ['$$a', '{"$maxCount":1,"\\u0024acl":"$systemStreamAcl"}'],
+  ['$settings', '{"$userStreamAcl":{"$r":"sales"}}'],
+  ['$policies', '{"streamPolicies":{}}'],
+])('a server with tokens refuses the access rule in %s: %s', async (stream, text) => {
+  const { url, token, store } = await served({ anonymous: false, host: '127.0.0.1' })
+  const client = bareClient(url, basic(token))
+  expect(await client.append(stream, metadata(text))).toBe('INVALID_ARGUMENT')
+  expect(await store.head()).toBe(-1)
+})
+
+test('an empty ACL is accepted, and a stream with a stored one can still be recreated', async () => {
+  const { url, token, store } = await served({ anonymous: false, host: '127.0.0.1' })
+  const client = bareClient(url, basic(token))
+  expect(await client.append('$$a', metadata('{"$acl":{}}'))).toBe(0)
+  await client.append('a')
+  await client.remove('Delete', 'a')
+  const payload = Buffer.from('{"$tb":9223372036854775807,"$acl":{"$r":"sales"}}')
+  await store.append({ entity: '$$a', fact: '$metadata', payload, contentType: 'application/json' })
+  expect(await client.append('a')).toBe(1)
+  expect(await client.read('a')).toEqual(['1@a'])
 })

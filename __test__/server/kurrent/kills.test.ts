@@ -20,7 +20,7 @@ vi.setConfig({ testTimeout: 120_000 * SCALE })
 
 async function serve(...words: string[]) {
   const { started, stop } = startServe(
-    [...words, '--create', '--host', '127.0.0.1', '--port', '0'],
+    [...words, '--create', '--anonymous', '--host', '127.0.0.1', '--port', '0'],
     120_000,
   )
   const { url } = await started()

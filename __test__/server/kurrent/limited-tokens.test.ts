@@ -4,14 +4,12 @@ import { expect, test } from 'vitest'
 import { RecordsRequest, SessionRequest } from '../../../src/server/kurrent/messages/records.js'
 import { BatchRequest, BatchResponse } from '../../../src/server/kurrent/messages/streams.js'
 import { kurrentServices } from '../../../src/server/kurrent/methods.js'
-import { bearer, eventually, served, TOKENS, tokensFile } from '../servers.js'
+import { basic, bearer, eventually, served, TOKENS, tokensFile } from '../servers.js'
 import { fileWith, SECRET, signed } from '../signing.js'
 import { bareClient, framed, GROUPS, proposed, RECORDS, STREAMS } from './bare.js'
 
 const DENIED = 'access-denied'
 const EMPTY = Buffer.alloc(5)
-const basic = (password: string) => ({ authorization: `Basic ${btoa(`user:${password}`)}` })
-
 async function tenants(tetralog: object) {
   const { url, store, token } = await served({ jwt: { secret: fileWith(SECRET) } })
   const admin = bareClient(url, bearer(token))

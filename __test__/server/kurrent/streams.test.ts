@@ -11,7 +11,6 @@ import { describe, expect, test } from 'vitest'
 import { SIGNING } from '../../helpers/keys.js'
 import { hasOpenssl } from '../../helpers/openssl.js'
 import { memoryStore, openStore, temporaryFolder } from '../../helpers/stores.js'
-import { warningsOf } from '../../helpers/warnings.js'
 import { certificate, eventually, served, TOKENS, tokensFile } from '../servers.js'
 import { addressOf, listOf, watched } from './bare.js'
 import { clientAt, events, nameOf, namesIn, withClient } from './official.js'
@@ -24,7 +23,7 @@ test.each([
   ['a protected', SIGNING],
 ])('clients and %s store read each other’s events', { tags: 'slow' }, async (_, options) => {
   const store = await openStore(temporaryFolder(), options)
-  const { url } = await store.serve({ host: '127.0.0.1', port: 0 })
+  const { url } = await store.serve({ host: '127.0.0.1', port: 0, anonymous: true })
   const client = clientAt(addressOf(url).replace('://', '+discover://'))
   const placed = jsonEvent({ type: 'placed', data: { total: 3 }, metadata: { by: 'ada' } })
   const scanned = binaryEvent({ type: 'scanned', data: Uint8Array.of(255, 0) })
@@ -266,8 +265,8 @@ test.skipIf(!hasOpenssl)('over TLS, the password is a token', async () => {
       type: 'access-denied',
     })
   const client = as(TOKENS.append)
-  const warnings = await warningsOf('TETRALOG_ACL_IGNORED', async () => {
-    for (const stream of 'ab') await client.setStreamMetadata(stream, { acl: { readRoles: ['x'] } })
-  })
-  expect(warnings).toHaveLength(1)
+  await client.appendToStream('s', events())
+  await expect(client.setStreamMetadata('s', { acl: { readRoles: ['x'] } })).rejects.toThrow(
+    'does not enforce',
+  )
 })

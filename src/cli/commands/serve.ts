@@ -9,6 +9,7 @@ import { storeOptions as checkStoreOptions } from '../../open/options.js'
 import { serve as serveInThread } from '../../open/serve.js'
 import { isLoopback, type ServeSettings, serveOptions } from '../../open/serve-options.js'
 import { isUnfinishedClone } from '../../open/staging.js'
+import { readKeptToken, tokenFileOf } from '../../server/core/generated-token.js'
 import { contextOf, Store } from '../../store.js'
 import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
 import { bucketOf, UPLOADS, uploadsOf, withBucketFlags } from '../buckets.js'
@@ -24,7 +25,7 @@ import {
   variable,
   wholeNumber,
 } from '../command.js'
-import { causeOf, withFlag } from '../flag-names.js'
+import { withFlag } from '../flag-names.js'
 import { unusedNameProblem, withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { logProcess, logStore } from '../serve-log.js'
@@ -47,7 +48,7 @@ const OPTIONS = {
     type: 'string',
     once: true,
     value: 'FILE',
-    help: "require a token from this file, which has lines like 'append TOKEN shop'",
+    help: "accept the tokens in this file, which has lines like 'append TOKEN shop'",
   },
   'tls-cert': {
     type: 'string',
@@ -97,6 +98,13 @@ const OPTIONS = {
     value: 'NAME',
     help: "the claim that holds a token's permission, such as 'app_metadata.tetralog'",
   },
+  'jwt-default-right': {
+    type: 'string',
+    once: true,
+    value: 'PERMISSION',
+    help: "'read' or 'append', for tokens of --jwt-secret that lack the claim; default: refuse them",
+    choices: ['read', 'append'],
+  },
   'allow-origin': {
     type: 'string',
     multiple: true,
@@ -108,13 +116,17 @@ const OPTIONS = {
     value: 'NAME',
     help: "the store's name in the console, such as 'staging'",
   },
+  anonymous: {
+    type: 'boolean',
+    help: "let callers without a token read and append, as KurrentDB's clients without TLS need",
+  },
   insecure: {
     type: 'boolean',
-    help: 'allow an address other than loopback without TLS or without tokens',
+    help: 'allow an address other than loopback without TLS, or with --anonymous',
   },
   'hide-token': {
     type: 'boolean',
-    help: 'do not print the admin token, which keeps it out of logs',
+    help: 'print neither the sign-in link nor a token, which keeps them out of logs',
   },
   create: { type: 'boolean', help: 'create the store if it does not exist' },
   'read-only': {
@@ -169,6 +181,11 @@ export const serve = command({
   ],
   notes: `One port serves the console, the HTTP API, 'Store.connect()', gRPC, '/metrics' and '/health'. The
 host '0.0.0.0' means every IPv4 address, and '::' every address. Logs are JSON lines on stderr.
+
+Every caller needs a token. The server generates one for 'admin', and prints a link that signs the
+console in with it, once and within an hour. That token is kept in DIR, and 'tetralog token DIR'
+prints it. With --tokens, signed tokens, --read-only or --keys, it is printed here instead, and lasts
+until the server stops.
 
 The permissions are 'read', 'append' and 'admin'. Token files and certificates are reloaded when
 they change. With --since, the server refuses to start on a store that was rolled back to before
@@ -360,11 +377,22 @@ async function serveStore(
 
 async function announce(
   { args, values, terminal }: ServeCall,
-  { url, token: own }: Serving,
+  { url, token: own, signInUrl: link }: Serving,
   cluster: ClusterStats | undefined,
 ): Promise<void> {
-  const token = values['hide-token'] ? undefined : own
-  await terminal.result(`Serving ${args[0]} at ${url}`, { url, token, cluster })
+  const directory = args[0] as string
+  // Output often goes to a log, which must not get a token that outlives the server.
+  const isKept = own === (await readKeptToken(directory).catch(() => undefined))
+  const tokenFile = isKept ? tokenFileOf(directory) : undefined
+  const token = values['hide-token'] || isKept ? undefined : own
+  const signInUrl = values['hide-token'] ? undefined : link
+  await terminal.result(`Serving ${directory} at ${url}`, {
+    url,
+    signInUrl,
+    token,
+    tokenFile,
+    cluster,
+  })
   if (terminal.isTable && cluster !== undefined) {
     await terminal.text(
       `It is the node ${cluster.node}, at entry ${cluster.item} of the journal ${cluster.journal}`,
@@ -376,7 +404,11 @@ async function announce(
         : `The other nodes reach it at ${address}`,
     )
   }
-  if (terminal.isTable && token) await terminal.text(`Token for admin, until it stops: ${token}`)
+  if (terminal.isTable) {
+    if (signInUrl) await terminal.text(`Open the console: ${signInUrl}`)
+    if (tokenFile) await terminal.text(`The token for admin is in ${tokenFile}`)
+    if (token) await terminal.text(`Token for admin, until it stops: ${token}`)
+  }
   await terminal.flush()
 }
 
@@ -400,7 +432,7 @@ function explain(directory: string, error: unknown, hasJournal: boolean): never 
 
 /** Validates the server's options first, so that a mistake does not leave a new, empty store behind. */
 function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
-  const { host, port, tokens, schemas, name, insecure, 'allow-origin': origins } = values
+  const { host, port, tokens, schemas, name, anonymous, insecure, 'allow-origin': origins } = values
   const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
   const {
     'jwt-secret': secret,
@@ -408,6 +440,7 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
     'jwt-issuer': issuer,
     'jwt-audience': audience,
     'jwt-claim': claim,
+    'jwt-default-right': defaultRight,
   } = values
   if (ca !== undefined && cert === undefined) {
     throw new UsageError('--tls-ca needs TLS: pass --tls-cert and --tls-key too')
@@ -420,9 +453,9 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
   }
   const tls = cert === undefined || key === undefined ? undefined : { cert, key, ca }
   const jwt =
-    (secret ?? jwks ?? issuer ?? audience ?? claim) === undefined
+    (secret ?? jwks ?? issuer ?? audience ?? claim ?? defaultRight) === undefined
       ? undefined
-      : { secret, jwks, issuer, audience, claim }
+      : { secret, jwks, issuer, audience, claim, defaultRight }
   const options = {
     host,
     port: port === undefined ? port : Number(port),
@@ -432,6 +465,7 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
     origins,
     schemas,
     name,
+    anonymous,
     insecure,
   }
   try {
@@ -444,20 +478,11 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
 const serveFlagOf = (argument: string): string =>
   argument
     .replace(/^options\.jwt\.jwks/, '--jwks')
+    .replace(/^options\.jwt\.defaultRight/, '--jwt-default-right')
     .replace(/^options\.(jwt|tls)\./, '--$1-')
     .replace(/^options\.origins/, '--allow-origin')
     .replace(/^options\.tls$/, '--tls-cert and --tls-key')
     .replace(/^options\./, '--')
 
-const PROTECTING_FLAGS = { tls: ['--tls-cert', '--tls-key'], tokens: ['--tokens'] } as const
-
 /** Returns the message of an error about `serve()`'s options, with the command's flags instead. */
-function withServeFlags(error: unknown): string {
-  const cause = causeOf(error)
-  if (cause?.code !== 'ERR_INVALID_ARGUMENT' || cause.missing === undefined)
-    return withFlag(error, serveFlagOf)
-  const flags = new Intl.ListFormat('en-GB').format(
-    cause.missing.flatMap((option) => PROTECTING_FLAGS[option]),
-  )
-  return `--host is an address that other machines may reach: pass ${flags} too, or --insecure if the network protects the store.`
-}
+const withServeFlags = (error: unknown): string => withFlag(error, serveFlagOf)

@@ -1,15 +1,18 @@
 import { PERMISSIONS } from '../../base/permissions.js'
 import { randomUUID, stringifyJson } from '../../base/platform.js'
 import { checkClaim } from '../../server/core/claim.js'
+import { readKeptToken } from '../../server/core/generated-token.js'
 import { hidePath, secretsIn } from '../../server/core/signing-keys.js'
 import { readTexts } from '../../server/core/watched-files.js'
 import { command, UsageError } from '../command.js'
 import { FILTERS, filterOf, secondsOf } from '../filters.js'
 import { withFlag } from '../flag-names.js'
+import { isStore } from '../stores.js'
 
 export const token = command({
-  summary: 'print a signed token (JWT) for a server',
-  usage: '',
+  summary: "print a server's generated token, or sign one (JWT)",
+  usage: '[DIR]',
+  needsFiles: true,
   options: {
     'jwt-secret': {
       type: 'string',
@@ -28,6 +31,7 @@ export const token = command({
     scope: FILTERS.scope,
     'entity-glob': FILTERS['entity-glob'],
     'scope-glob': FILTERS['scope-glob'],
+    all: { type: 'boolean', help: 'let the token cover the whole store' },
     expires: {
       type: 'string',
       once: true,
@@ -42,21 +46,42 @@ export const token = command({
     },
     json: { type: 'boolean', help: 'also print its expiry, and its id for revoking it' },
   },
-  examples: ["tetralog token --jwt-secret secret --right read --entity 'acme/*' --expires 1h"],
-  notes: `The filters limit the token to the matching events. To revoke it, add the line 'revoked JTI' to the
-server's token file, where JTI is the id that --json prints.`,
+  examples: [
+    'tetralog token data',
+    "tetralog token --jwt-secret secret --right read --entity 'acme/*' --expires 1h",
+    'tetralog token --jwt-secret secret --right append --all',
+  ],
+  notes: `With DIR, it prints the admin token that a server of that store has generated.
+
+A signed token needs filters, which limit it to the matching events, or --all. To revoke it, add the
+line 'revoked JTI' to the server's token file, where JTI is the id that --json prints.`,
   manual: ['docs/guides/authentication.md'],
-  async run({ values, terminal }) {
+  async run({ args: [directory], values, terminal }) {
+    if (directory !== undefined) {
+      const option = Object.keys(values).find((name) => name !== 'json')
+      if (option !== undefined)
+        throw new UsageError(`--${option} is for a signed token: leave out DIR, or --${option}`)
+      const kept = await keptTokenOf(directory)
+      await terminal.line(values.json ? stringifyJson({ token: kept }) : kept)
+      return undefined
+    }
     const { 'jwt-secret': path, right = 'read', expires = '1h', subject = 'tetralog' } = values
     if (path === undefined)
-      throw new UsageError('--jwt-secret is missing: pass the file with the secret')
+      throw new UsageError(
+        '--jwt-secret is missing: pass the file with the secret, or DIR for a generated token',
+      )
     const seconds = secondsOf(expires) ?? 0
     const expiresAt = new Date((Math.ceil(Date.now() / 1000) + seconds) * 1000)
     if (seconds === 0 || Number.isNaN(expiresAt.getTime()))
       throw new UsageError(
         `--expires must be a duration like '90s', '15m', '1h' or '7d', not '${expires}'`,
       )
-    const tetralog = { right, ...filterOf(values) }
+    const patterns = filterOf(values)
+    if (!values.all && Object.values({ ...patterns }).every((one) => one === undefined))
+      throw new UsageError(
+        'the token covers nothing: pass --entity or --scope, or --all for the whole store',
+      )
+    const tetralog = { right, all: values.all, ...patterns }
     let secret: Uint8Array
     try {
       checkClaim(tetralog)
@@ -79,3 +104,12 @@ server's token file, where JTI is the id that --json prints.`,
     return undefined
   },
 })
+
+async function keptTokenOf(directory: string): Promise<string> {
+  if (!isStore(directory)) throw new Error(`there is no store in ${directory}`)
+  const kept = await readKeptToken(directory)
+  if (kept !== undefined) return kept
+  throw new Error(
+    `${directory} keeps no token: 'tetralog serve' generates one when it starts. With --tokens, signed tokens, --read-only or --keys, it prints its token instead`,
+  )
+}

@@ -3,7 +3,7 @@
 import { NO_BYTES } from '../../server/grpc/protobuf.js'
 import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shared.js'
 import { objectIn } from '../../server/kurrent/metadata.js'
-import { baseOf, isMetastream } from '../../server/kurrent/names.js'
+import { baseOf, isMetastream, POLICY_STREAMS } from '../../server/kurrent/names.js'
 import { grouped } from '../terminal.js'
 
 const MAX_NAMED = 20
@@ -33,7 +33,6 @@ type Kind = keyof typeof FINDINGS
 
 /** Each of these is an event that is missing from the copy, so all are named. */
 const LOSSES: readonly Kind[] = ['duplicates', 'refused']
-const POLICY_STREAMS = ['$policies', '$authorization-policy-settings']
 const CATEGORY_PROJECTIONS = ['$by_category', '$stream_by_category']
 
 export class ImportFindings {

@@ -1,12 +1,13 @@
-// Authentication: finds the permission of a request from its token, its cookie or, without either, the host that it addresses.
+// Authentication: finds the permission of a request from its token, its cookie or its client certificate.
 
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
 import { invalidArgument } from '../../base/errors.js'
 import type { Permission } from '../../base/permissions.js'
 import { dateNow } from '../../base/platform.js'
-import { isLoopback, type ServeSettings } from '../../open/serve-options.js'
+import { hasOwnTokens, isLoopback, type ServeSettings } from '../../open/serve-options.js'
 import type { Restriction } from './restriction.js'
+import type { SignInCode } from './sign-in-code.js'
 import type { SignedTokens, TokenVerdict } from './signed-tokens.js'
 import { cookieValueOf, SIGNED_TOKEN, type Tokens } from './tokens.js'
 
@@ -35,6 +36,9 @@ export interface Caller {
 }
 
 const SEND = "send 'Authorization: Bearer TOKEN'"
+const NEEDS_TOKEN = `This server needs a token: ${SEND}, or pass { token } to connect()`
+const FIND_TOKEN =
+  "serve() returns one as token, and 'tetralog token DIR' prints it. For clients that cannot send any, start the server with anonymous: true (--anonymous)"
 /** Browsers silently drop larger cookies. */
 const MAX_COOKIE_LENGTH = 4000
 const PROXY_HEADER = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
@@ -44,6 +48,7 @@ const PRIVATE_NAME = /^[^.]+$|\.(?:local|internal|svc|home\.arpa)$/
 export class Access {
   readonly #tokens: Tokens
   readonly #signed: SignedTokens | undefined
+  readonly #code: SignInCode
   readonly #settings: ServeSettings
   /** Browsers share cookies between the ports of a host, so each store uses its own cookie name. */
   readonly #cookieName: string
@@ -51,17 +56,25 @@ export class Access {
   constructor(
     tokens: Tokens,
     signed: SignedTokens | undefined,
+    code: SignInCode,
     settings: ServeSettings,
     storeId: string,
   ) {
     this.#tokens = tokens
     this.#signed = signed
+    this.#code = code
     this.#settings = settings
     this.#cookieName = `tetralog-${storeId.slice(-12)}`
   }
 
-  get needsToken(): boolean {
-    return (this.#settings.tokens ?? this.#settings.jwt) !== undefined
+  get #needsToken(): boolean {
+    const { anonymous, tls } = this.#settings
+    return hasOwnTokens(this.#settings) || (!anonymous && tls?.ca === undefined)
+  }
+
+  /** Returns the server's own token for the code of its sign-in link, but only once. */
+  redeem(code: string): string | undefined {
+    return this.#code.redeem(code) ? this.#tokens.own : undefined
   }
 
   /** Identifies the caller synchronously. Returns undefined for a signed token that needs `verify()` first. */
@@ -125,7 +138,7 @@ export class Access {
     const password =
       isGrpc && !isForeign(credentials) ? basicOf(credentials.headers)?.password : undefined
     if (password === undefined) return undefined
-    return this.needsToken || this.#tokens.ofToken(password) !== undefined ? password : undefined
+    return this.#needsToken || this.#tokens.ofToken(password) !== undefined ? password : undefined
   }
 
   #cookieOf({ headers }: Credentials): string | undefined {
@@ -160,7 +173,8 @@ export class Access {
 
   #withoutToken({ headers, isHttp2 }: Credentials): Caller {
     const { tls, insecure, host: own } = this.#settings
-    if (this.needsToken) return unauthenticated(`This server needs a token: ${SEND}`)
+    if (hasOwnTokens(this.#settings)) return unauthenticated(NEEDS_TOKEN)
+    if (this.#needsToken) return unauthenticated(`${NEEDS_TOKEN}. ${FIND_TOKEN}`)
     if (Object.keys(headers).some((name) => PROXY_HEADER.test(name))) {
       return unauthenticated(`A request that came through a proxy needs a token: ${SEND}`)
     }

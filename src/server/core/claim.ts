@@ -1,28 +1,23 @@
-// Reads the claim `tetralog` of a signed token, which grants a permission and may limit it to certain events.
+// Reads the claim `tetralog` of a signed token, which grants a permission for certain events, or for all.
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
 import { parseJson } from '../../base/platform.js'
-import { oneOf, readFields } from '../../base/validate/options.js'
+import { boolean, oneOf, readFields } from '../../base/validate/options.js'
 import { checkPatterns, checkScopes } from '../../log/read/filter.js'
 import { Restriction } from './restriction.js'
 
 export interface Claim {
   readonly right: Permission
   readonly restriction?: Restriction | undefined
-  /** Set if the token lacks the claim. */
-  readonly isImplied?: true
 }
 
 /** The name of the claim, unless `--jwt-claim` sets another one for an identity provider. */
 export const CLAIM = 'tetralog'
 
-/** Limits that were written beside the claim instead of in it. A plain `scope` is not among them, because OAuth uses it. */
-const MISPLACED_LIMITS = ['entity', `${CLAIM}.entity`, `${CLAIM}.scope`]
-
 type Claims = Readonly<Record<string, unknown>>
 
-/** Returns the claim of an identity provider's token, which must have it. */
+/** Returns the claim of a token that must have it. */
 export function requiredClaimIn(payload: Claims, name = CLAIM): Claim {
   const value = memberAt(payload, name)
   if (value !== undefined) return checkClaim(unwrapped(value), name)
@@ -31,20 +26,26 @@ export function requiredClaimIn(payload: Claims, name = CLAIM): Claim {
 }
 
 /**
- * Returns the claim of a token that is signed with the shared secret. Without the claim, such a token may append anything, as
- * in EventfoldDB, so a token that seems to have the claim in the wrong place is refused. The misplaced claim is not used,
- * because users may be able to edit that part of their tokens.
+ * Returns the claim of a token that is signed with the shared secret. One without the claim gets `defaultRight` for the whole
+ * store, unless it seems to have the claim in the wrong place. A misplaced claim is not used, because users may be able to edit
+ * that part of their tokens.
  */
-export function claimIn(payload: Claims, ofProvider = CLAIM): Claim {
-  const claim = payload[CLAIM] === undefined ? undefined : requiredClaimIn(payload)
-  if (claim?.restriction !== undefined) return claim
-  const misplaced = claim
-    ? MISPLACED_LIMITS.find((name) => Object.hasOwn(payload, name))
-    : misplacedIn(payload, ofProvider)
-  if (misplaced === undefined) return claim ?? { right: 'append', isImplied: true }
-  throw invalidArgument(
-    misplaced,
-    'is not a known claim: write tetralog: { right, entity, scope }, or name its claim with --jwt-claim',
+export function claimIn(
+  payload: Claims,
+  defaultRight: Permission | undefined,
+  ofProvider = CLAIM,
+): Claim {
+  if (payload[CLAIM] !== undefined) return requiredClaimIn(payload)
+  const misplaced = misplacedIn(payload, ofProvider)
+  if (misplaced !== undefined) {
+    throw invalidArgument(
+      misplaced,
+      'is not a known claim: write tetralog: { right, entity, scope }, or name its claim with --jwt-claim',
+    )
+  }
+  if (defaultRight !== undefined) return { right: defaultRight }
+  throw new Error(
+    `it lacks the claim "${CLAIM}": add ${CLAIM}: { right, entity }, or admit EventfoldDB's tokens with jwt.defaultRight: 'append' (--jwt-default-right)`,
   )
 }
 
@@ -89,16 +90,24 @@ function misplacedIn(payload: Claims, wanted: string): string | undefined {
   return search(payload, '')
 }
 
-/** Unknown members are refused, because a misspelt limit would open the whole store. */
+/** Unknown members and null are refused, because a limit that is lost would widen the token. */
 export function checkClaim(value: unknown, name = CLAIM): Claim {
-  // The usual advice for null is to leave the member out, which would open the whole store too.
   for (const [member, limit] of isRecord(value) ? Object.entries(value) : []) {
     if (limit === null)
       throw invalidArgument(`${name}.${member}`, 'is null: its issuer must fill in the value')
   }
-  const { entity, scope, ...given } = readFields(value, name, ['right', 'entity', 'scope'])
+  const { entity, scope, ...given } = readFields(value, name, ['right', 'entity', 'scope', 'all'])
   const right = oneOf(given.right, `${name}.right`, PERMISSIONS)
-  if (entity === undefined && scope === undefined) return { right }
+  const all = boolean(given.all ?? false, `${name}.all`)
+  if (entity === undefined && scope === undefined) {
+    if (all) return { right }
+    // JSON drops a pattern that is undefined, so its absence cannot mean the whole store.
+    throw invalidArgument(
+      name,
+      `has no pattern: set entity or scope, or write { right: '${right}', all: true } for the whole store`,
+    )
+  }
+  if (all) throw invalidArgument(`${name}.all`, 'cannot be combined with a pattern: leave one out')
   if (right === 'admin')
     throw invalidArgument(`${name}.right`, "must be 'read' or 'append' in a limited token")
   if (right === 'append' && entity === undefined) {

@@ -14,6 +14,8 @@ export const LIMITS = {
    * Public and unauthenticated calls. They have their own limit, so that they cannot use up the slots of authenticated callers.
    */
   anonymous: 1024,
+  /** How long the code of the sign-in link is valid. */
+  signInCodeMs: 3_600_000,
   headerBytes: 16 * KIB,
   /** Room for a payload of 16 MiB in base64. */
   bodyBytes: 32 * MIB,

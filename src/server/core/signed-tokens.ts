@@ -11,7 +11,6 @@ import {
 } from 'jose'
 import { describe } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
 import { CLAIM, type Claim, claimIn, requiredClaimIn } from './claim.js'
 import type { Limits } from './limits.js'
@@ -43,13 +42,9 @@ export class SignedTokens {
   /** Keyed by a hash of the token. The cache is replaced whenever the keys change. */
   #cache = new Map<string, VerifiedToken>()
   readonly #watches: (() => void)[] = []
-  /** Whether tokens seem to go to end users: the server allows origins, or has accepted a limited token. */
-  #hasUsers: boolean
-  #claimless: 'unseen' | 'seen' | 'reported' = 'unseen'
 
-  constructor(settings: JwtSettings, allowsOrigins: boolean) {
+  constructor(settings: JwtSettings) {
     this.#settings = settings
-    this.#hasUsers = allowsOrigins
   }
 
   /** Reads the keys, now and whenever they change. A provider that is unavailable does not keep the server from starting. */
@@ -119,36 +114,21 @@ export class SignedTokens {
     if (cache !== this.#cache) return this.verify(token, mayFetch)
     if (cache.size >= MAX_CACHED_TOKENS) cache.delete(cache.keys().next().value as string)
     cache.set(digest(token), verified)
-    this.#warnOfMissingClaim(verified)
     return verified
-  }
-
-  /** A server that only replaces EventfoldDB stays quiet, because none of its tokens has the claim. */
-  #warnOfMissingClaim({ restriction, isImplied }: Claim): void {
-    if (this.#claimless === 'reported') return
-    if (restriction !== undefined) this.#hasUsers = true
-    if (isImplied) this.#claimless = 'seen'
-    if (!this.#hasUsers || this.#claimless === 'unseen') return
-    this.#claimless = 'reported'
-    warn(
-      'TETRALOG_TOKEN_UNLIMITED',
-      `A signed token without the claim "${CLAIM}" was accepted, and may read and append everything. If that is intended, add ${CLAIM}: { right: 'append' } to it. Otherwise replace the secret with one that signs nothing else.`,
-    )
   }
 
   /** Throws unless a token with a valid signature is meant for this server. */
   #claimOf(token: string, payload: JWTPayload): Claim {
-    const { provider, jwks } = this.#settings
+    const { provider, jwks, defaultRight } = this.#settings
     const { iss, client_id: client, aud = client } = payload
     const hasIssuer = provider?.issuers?.includes(iss as string)
     // If there is a key set too, the secret is for the operator's own tokens. A provider may also use it while it migrates to
     // public keys.
     const hasSecret = jwks !== undefined && decodeProtectedHeader(token).alg === 'HS256'
-    // The operator's tokens may append without a claim, so a provider's token must not pass as one because of a misspelt
-    // issuer.
+    // `defaultRight` is for the operator's tokens, so a provider's token must not pass as one because of a misspelt issuer.
     const isDoubtful = provider?.claim !== undefined && iss !== undefined && !(CLAIM in payload)
     const isOwn = hasSecret && !hasIssuer && !isDoubtful
-    if (provider === undefined || isOwn) return claimIn(payload, provider?.claim)
+    if (provider === undefined || isOwn) return claimIn(payload, defaultRight, provider?.claim)
     if (hasIssuer === false)
       throw new Error(`its "iss" is ${describe(iss)}, which is not an issuer of this server`)
     if (provider.audiences?.some((one) => [aud].flat().includes(one)) === false)

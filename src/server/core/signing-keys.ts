@@ -11,9 +11,8 @@ import { warn } from '../../base/warnings.js'
 import { isKeySetUrl } from '../../open/serve-options.js'
 import type { Limits } from './limits.js'
 
-const MIN_SECRET_BYTES = 16
-/** What RFC 7518 asks for. Shorter secrets are accepted with a warning, for existing clients of EventfoldDB. */
-const GOOD_SECRET_BYTES = 32
+/** What RFC 7518 asks for. Anybody who has one token can try to guess a shorter secret, without asking the server. */
+const MIN_SECRET_BYTES = 32
 const MAX_KEY_SET_BYTES = 1 << 20
 
 /**
@@ -28,12 +27,6 @@ export function secretsIn(text: string, path: string): [Uint8Array, ...Uint8Arra
   if (secret.length < MIN_SECRET_BYTES) throw refuse(`has fewer than ${MIN_SECRET_BYTES} bytes`)
   // With a public key as the secret, anybody could sign.
   if (/-----BEGIN|"kty"/.test(text)) throw refuse('has a key or certificate, not a shared secret')
-  if (secret.length < GOOD_SECRET_BYTES) {
-    warn(
-      'TETRALOG_SERVER_FILE',
-      `The secret in ${path} has fewer than ${GOOD_SECRET_BYTES} bytes, so it may be guessed: ${MAKE_SECRET}.`,
-    )
-  }
   return secret.equals(asSaved) ? [secret] : [secret, asSaved]
 }
 

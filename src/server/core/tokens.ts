@@ -1,8 +1,7 @@
-// Static tokens: those in the token file, the startup token, and the token that cluster nodes share.
+// Static tokens: those in the token file, the generated token, and the token that cluster nodes share.
 import { hash } from 'node:crypto'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
-import { randomBytes } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import { comparableId, idsIn } from './revocations.js'
 import { readTexts, watchTexts } from './watched-files.js'
@@ -34,8 +33,6 @@ function nameOf(words: readonly string[], token: string, location: string): stri
   return name === '' || mayBeSecret ? `token in ${location}` : name.slice(0, MAX_NAME_LENGTH)
 }
 
-export const newToken = (): string => randomBytes(24).toString('base64url')
-
 const digest = (text: string): string => hash('sha256', text, 'base64url')
 
 /**
@@ -50,7 +47,7 @@ interface KnownToken {
 }
 
 export class Tokens {
-  /** The `admin` token that is created when the server starts. */
+  /** The `admin` token that the server has generated. */
   readonly own: string
   /** Keyed by a hash of the cookie value, so that the timing of a lookup reveals nothing about a token. */
   #known = new Map<string, KnownToken>()
@@ -140,9 +137,8 @@ export function entriesOf(
     // `echo revoked … >> tokens` continues a last line that lacks its line break.
     if (/.revoked\s+\S/.test(line.trim().replace(/\s#.*/, '')))
       doubts.push(`${location} seems to run into a line with 'revoked': put a line break before it`)
-    // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves a name alone, after two spaces.
-    const isNameAlone = name === undefined && looksLikeName(token)
-    const noToken = `${location} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`
+    // `echo "admin $TOKEN deployment-pipeline"` with an empty variable leaves only the name, which anybody can guess.
+    const lacksToken = (name === undefined || gap.length > 1) && looksLikeName(token)
     if (word === 'revoked') {
       const ids = idsIn(line.trim().slice(word.length))
       if (ids.length === 0 || ids.some((id) => SIGNED_TOKEN.test(id)))
@@ -164,11 +160,13 @@ export function entriesOf(
       mistakes.push(
         `${location} seems to limit its token, but tokens of this file cover the whole store and do not expire: make a signed one with 'tetralog token'`,
       )
-    } else if (isNameAlone && gap.length > 1) mistakes.push(noToken)
-    else {
+    } else if (lacksToken) {
+      mistakes.push(
+        `${location} seems to have a name but no token, as after an empty variable: put a token from 'openssl rand -hex 24' before the name`,
+      )
+    } else {
       entries.set(token, right)
       names.set(token, nameOf(label, token, location))
-      if (isNameAlone) doubts.push(noToken)
     }
   }
   const listed = new Set([...entries.keys()].map(comparableId))

@@ -148,15 +148,18 @@ export const ROUTES: readonly Route[] = [
     path: '/session',
     right: null,
     id: 'beginSession',
-    summary: 'Exchanges a token for a session cookie',
-    body: { required: true, content: { [JSON_TYPE]: onlyOf({ token: TEXT }) } },
+    summary: 'Exchanges a token, or the code of the sign-in link, for a session cookie',
+    body: {
+      required: true,
+      content: { [JSON_TYPE]: { oneOf: [onlyOf({ token: TEXT }), onlyOf({ code: TEXT })] } },
+    },
     answers: {
       200: {
         ...json("The token's permission.", ref('Session')),
         headers: { 'Set-Cookie': 'The session cookie.' },
       },
     },
-    problems: { 401: 'The token is not known.' },
+    problems: { 401: 'The token is not known, or the code has been used or has expired.' },
     answer: beginSession,
   },
   {

@@ -1,4 +1,4 @@
-// Exchanges a token for a session cookie. Browsers need one, because an EventSource cannot send an Authorization header.
+// Exchanges a token or a sign-in code for a session cookie. Browsers need one, because an EventSource cannot send an Authorization header.
 import { invalidArgument } from '../../base/errors.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
@@ -18,10 +18,23 @@ export function showSession(call: HttpCall): void {
   call.exchange.json(200, sessionOf(call))
 }
 
+async function tokenOf({ exchange, access }: HttpCall): Promise<string> {
+  const { token, code } = await readObject(exchange, ['token', 'code'])
+  if (code === undefined) {
+    if (typeof token === 'string') return token
+    throw invalidArgument('body.token', 'must be a string')
+  }
+  if (typeof code !== 'string' || token !== undefined)
+    throw invalidArgument('body.code', 'must be a string, and come without a token')
+  const own = access.redeem(code)
+  if (own !== undefined) return own
+  const detail = 'The link has been used, or has expired: sign in with a token.'
+  throw new HttpError(401, 'ERR_FORBIDDEN', detail, { needed: 'read' })
+}
+
 export async function beginSession(call: HttpCall): Promise<void> {
   const { exchange, access } = call
-  const { token } = await readObject(exchange, ['token'])
-  if (typeof token !== 'string') throw invalidArgument('body.token', 'must be a string')
+  const token = await tokenOf(call)
   const { right, restriction, reason = '' } = await access.verifyToken(token)
   if (right === undefined) throw new HttpError(401, 'ERR_FORBIDDEN', reason, { needed: 'read' })
   const session = sessionOf({ ...call, right, isLimited: restriction !== undefined })

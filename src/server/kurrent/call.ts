@@ -1,6 +1,5 @@
 // The context of a call in KurrentDB's protocol, including which streams a limited token may use.
 import { Locks } from '../../base/loop/locks.js'
-import { warn } from '../../base/warnings.js'
 import type { Store } from '../../store.js'
 import type { Restriction } from '../core/restriction.js'
 import type { GrpcExchange } from '../grpc/exchange.js'
@@ -15,30 +14,12 @@ export class Server {
   /** One lock for each stream, held by writes that read its state first. */
   readonly locks = new Locks()
   readonly storeOf: StoreOf
-  #shouldWarnOfAcl: boolean
-  #shouldWarnOfLimits = true
+  /** False for an anonymous server, which closes no stream to anybody. */
+  readonly hasTokens: boolean
 
   constructor(storeOf: StoreOf, hasTokens: boolean) {
     this.storeOf = storeOf
-    this.#shouldWarnOfAcl = hasTokens
-  }
-
-  warnOfIgnoredLimits(): void {
-    if (!this.#shouldWarnOfLimits) return
-    this.#shouldWarnOfLimits = false
-    warn(
-      'TETRALOG_METADATA_IGNORED',
-      "A KurrentDB client set a stream's $tb, $maxCount or $maxAge in malformed metadata, which hides no events: send strict JSON, with integers for those fields.",
-    )
-  }
-
-  warnOfAcl(): void {
-    if (!this.#shouldWarnOfAcl) return
-    this.#shouldWarnOfAcl = false
-    warn(
-      'TETRALOG_ACL_IGNORED',
-      "A KurrentDB client set a stream's $acl, which is stored but not enforced: use limited tokens.",
-    )
+    this.hasTokens = hasTokens
   }
 }
 

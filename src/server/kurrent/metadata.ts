@@ -81,10 +81,6 @@ export function limitsIn(data: Uint8Array): StreamLimits | undefined {
   }
 }
 
-/** Whether metadata is meant to hide events, but is ignored. */
-export const hasIgnoredLimits = (data: Uint8Array): boolean =>
-  /\$(?:tb|maxCount|maxAge)\W+\d/.test(asBuffer(data).toString()) && limitsIn(data) === undefined
-
 /**
  * Sets `$tb`, and keeps the text of the other members. Metadata that is ignored loses its known members, so that `$tb` takes
  * effect and they do not.

@@ -8,6 +8,7 @@ export const TOMBSTONE_TYPE = '$streamDeleted'
 export const LINK_TYPE = '$>'
 export const STREAM_REFERENCE_TYPE = '$@'
 export const METASTREAM_PREFIX = '$$'
+export const POLICY_STREAMS = ['$policies', '$authorization-policy-settings']
 
 /** Leaves room for the `$$` of the metastream within the 1,024 bytes of an entity name. */
 const MAX_NAME_BYTES = 1022

@@ -15,9 +15,10 @@ import type { KurrentCall } from '../call.js'
 import { accessDenied, invalid } from '../errors.js'
 import { isTombstone } from '../events.js'
 import { END } from '../messages/shared.js'
-import { hasIgnoredLimits, MAX_METADATA_BYTES, objectIn, withTruncation } from '../metadata.js'
+import { MAX_METADATA_BYTES, withTruncation } from '../metadata.js'
 import { baseOf, isComputed, isMetastream, METADATA_TYPE, metastreamOf, quoted } from '../names.js'
 import { KurrentStreamState } from '../stream-state.js'
+import { refuseAcl } from './acls.js'
 import { type Check, isMet, type ObservedCheck, observe } from './checks.js'
 
 /** How often a write is attempted while other servers keep changing its streams. */
@@ -93,6 +94,7 @@ function refuseForbidden(call: KurrentCall, { events, checks }: Write): void {
     // The store's own refusal would advise a JavaScript function.
     if (!isUuid(event.id))
       throw invalid(`The id of event ${index + 1} of the append ${uuidProblem(event.id)}.`)
+    if (call.server.hasTokens) refuseAcl(event)
     if (!isMetastream(event.entity)) {
       noteAppend()
       continue
@@ -104,8 +106,6 @@ function refuseForbidden(call: KurrentCall, { events, checks }: Write): void {
       )
     if (isTombstone(event) && checks[0]?.purpose !== 'tombstone')
       throw invalid('A tombstone cannot be appended: call Tombstone.')
-    if ('$acl' in objectIn(data)) call.server.warnOfAcl()
-    if (hasIgnoredLimits(data)) call.server.warnOfIgnoredLimits()
   }
 }
 
