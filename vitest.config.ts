@@ -29,7 +29,7 @@ const ISOLATED = ALL.filter(
 const SIMULATION = '__test__/simulation/simulation.test.ts'
 
 /** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
-const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-options consumer-restarts consumer-signs consuming executing deleting
+const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal declarations changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order

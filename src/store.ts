@@ -1208,10 +1208,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param query A query without a window. If you change it, the change applies from the checkpoint on. To handle older
    *   events too, call `consumers.reset()`.
    * @param handler Handles one event. It may run more than once for an event, so make its side effects idempotent.
-   * @param options The ordering, concurrency, retries, timers and other settings.
+   * @param options Where a new consumer starts (`from`), and the ordering, concurrency, retries and timers.
    * @throws {TetralogError} `ERR_CONSUMER_RUNNING` if this store is already running a consumer with this name.
-   *   `ERR_STATE_LOST` if its checkpoint may have been lost, in which case set a new one with `consumers.reset()`. Also
-   *   `ERR_READ_ONLY` or `ERR_INVALID_ARGUMENT`.
+   *   `ERR_STATE_LOST` if its checkpoint may have been lost, in which case set a new one with `consumers.reset()`.
+   *   `ERR_INVALID_ARGUMENT` if it is new and `from` is left out. Also `ERR_READ_ONLY`.
    *
    * @example
    * ```ts

@@ -7,6 +7,8 @@ import { RELEASES, type Reactor } from './emmett-releases.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
+const ALL = { startFrom: 'BEGINNING' } as const
+
 interface Tables {
   rows: number[]
   checkpoint: unknown
@@ -63,7 +65,7 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
     const listeners = process.listenerCount('SIGTERM')
     const model = database(reactor, ['handle', 'begin', 'handle'])
     const processor = model.processor()
-    const consumer = await (await withEvents(11)).process(processor)
+    const consumer = await (await withEvents(11)).process(processor, ALL)
     await consumer.upTo()
     expect(model.tables).toEqual({
       rows: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11],
@@ -79,7 +81,9 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
     const eachMessage = () => {
       if (++calls === 2) throw new Error('once')
     }
-    await (await (await withEvents()).process(reactor({ processorId: 'r', eachMessage }))).upTo()
+    await (
+      await (await withEvents()).process(reactor({ processorId: 'r', eachMessage }), ALL)
+    ).upTo()
     expect(calls).toBe(4)
   })
 
@@ -89,7 +93,7 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
       const [events, model] = [await withEvents(), database(reactor, steps)]
       const processor = model.processor()
       for (const _ of [1, 2]) {
-        const consumer = await events.process(processor)
+        const consumer = await events.process(processor, ALL)
         await expect(consumer.upTo()).rejects.toThrow()
         await vi.waitFor(() => expect(processor.isActive).toBe(false), 20_000)
         expect(model.tables.rows).not.toContain(3)

@@ -15,8 +15,8 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, type RecordedEvent, Store, uuidFrom, uuidV7 } from '../../index.js'
 import { emmettStore, type Stored } from '../../src/emmett/index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
-import { memoryStore } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
@@ -136,7 +136,11 @@ test('a processor gets the events of all streams, but no system events', async (
   ])
   for (const stream of ['$mine', '$$mine']) await events.appendToStream(stream, added(1))
   const eachMessage = ({ type }: Added) => void seen.push(type)
-  await (await events.process(reactor<Added>({ processorId: 'r', eachMessage }))).upTo()
+  await (
+    await events.process(reactor<Added>({ processorId: 'r', eachMessage }), {
+      startFrom: 'BEGINNING',
+    })
+  ).upTo()
   expect(seen).toEqual(['Added', 'Added'])
 })
 
@@ -162,7 +166,7 @@ test('a reactor continues at its checkpoint, and loses no event however it stops
   const run = async (resultOf: (n: number) => unknown) => {
     const eachMessage = ({ data }: Added) => (seen.push(data.n) && resultOf(data.n)) as undefined
     const processor = reactor<Added>({ processorId: 'r', eachMessage, hooks: { onClose } })
-    return { processor, consumer: await events.process(processor) }
+    return { processor, consumer: await events.process(processor, { startFrom: 'BEGINNING' }) }
   }
   await (await run((n) => n === 2 && { type: 'STOP' })).consumer.stopped
   await (await run(() => ({ type: 'STOP', error: new Error('broken') }))).consumer.stopped
@@ -190,6 +194,36 @@ test.each([
   await consumer.upTo()
   expect(seen).toEqual(expected)
 })
+
+test.each([
+  ['BEGINNING', [1, 2, 3]],
+  ['END', [2, 3]],
+] as const)(
+  'a new reactor is refused until process() names its start: %s',
+  async (startFrom, expected) => {
+    const store = await memoryStore()
+    const [events, seen] = [emmettStore(store), [] as number[]]
+    const eachMessage = ({ data }: Added) => void seen.push(data.n)
+    const create = () => reactor<Added>({ processorId: 'r', eachMessage })
+    const refused = create()
+    await rejectedArgument(() => events.process(refused), 'options.startFrom')
+    await rejectedArgument(
+      () => events.process(refused, { startFrom: 'now' } as never),
+      'options.startFrom',
+    )
+    expect([refused.isActive, await store.consumers.get('r')]).toEqual([false, undefined])
+    await events.appendToStream('s', added(1))
+    for (const [n, options] of [
+      [2, { startFrom }],
+      [3, {}],
+    ] as const) {
+      await using consumer = await events.process(create(), options)
+      await events.appendToStream('s', added(n))
+      await consumer.upTo()
+    }
+    expect(seen).toEqual(expected)
+  },
+)
 
 test('inline projections and wrong arguments are refused', async () => {
   const store = await memoryStore()
@@ -273,22 +307,49 @@ test('a value that JSON loses causes one warning', async () => {
   expect(await append(Number.NaN)).toEqual([])
 })
 
-test('a projector that asks for the beginning is told that it resumes', async () => {
+const summing = (seen: number[]) =>
+  projector<Added>({
+    processorId: 'sum',
+    projection: {
+      canHandle: ['Added'],
+      handle: (all) => void seen.push(...all.map(({ data }) => data.n)),
+    },
+  })
+
+test("a projector that asks for the beginning continues from the store's checkpoint only with resume", async () => {
   const store = await memoryStore()
-  const events = emmettStore(store)
+  const [events, seen] = [emmettStore(store), [] as number[]]
+  const run = async (options = {}) => {
+    await using consumer = await events.process(summing(seen), options)
+    await consumer.upTo()
+  }
   await events.appendToStream('s', added(1))
-  const run = (resume = false) =>
-    warningsOf('TETRALOG_READ_MODEL_PARTIAL', async () => {
-      const processor = projector<Added>({
-        processorId: 'sum',
-        projection: { canHandle: ['Added'], handle() {} },
-      })
-      await using consumer = await events.process(processor, { resume })
-      await consumer.upTo()
-    })
-  expect(await run()).toEqual([])
-  expect(await run()).toEqual([expect.stringContaining('truncateOnStart')])
-  expect(await run(true)).toEqual([])
+  await run()
+  await events.appendToStream('s', added(2))
+  await rejectedArgument(run, 'options.resume')
+  expect(seen).toEqual([1])
+  await run({ resume: true })
   await store.consumers.delete('sum')
-  expect(await run()).toEqual([])
+  await run()
+  expect(seen).toEqual([1, 2, 1, 2])
+})
+
+test('such a projector stops when it takes over as a standby, and skips no event', async () => {
+  allowWarnings('TETRALOG_CONSUMER_TWICE')
+  const folder = temporaryFolder()
+  const [one, other] = [
+    await openStore(folder, { shared: true }),
+    await openStore(folder, { shared: true }),
+  ]
+  const [events, seen] = [emmettStore(one), [] as number[]]
+  await events.appendToStream('s', added(1))
+  const first = await events.process(summing([]))
+  const standby = await emmettStore(other).process(summing(seen))
+  await first.upTo()
+  await first.close()
+  const warning = nextWarning('TETRALOG_HANDLER_FAILED')
+  await events.appendToStream('s', added(2))
+  await standby.stopped
+  expect(await warning).toContain('resume: true')
+  expect([seen, (await one.consumers.get('sum'))?.position]).toEqual([[], 0])
 })

@@ -71,7 +71,9 @@ test.each([reactive, readonly])(
     }
     expect([subscription.position, subscription.checkpoint]).toEqual([0, stored?.checkpoint])
     await subscription.close()
-    expect(await client.consumers.settle('jobs', wrap({ release: [0] }))).toEqual({ ignored: [] })
+    expect(
+      await client.consumers.settle('jobs', wrap({ release: leases.map(({ lease }) => lease) })),
+    ).toEqual({ ignored: [] })
     expect(
       (await client.execute(wrap({ ...count, facts: ['f'] }), query, () => wrap(given))).state,
     ).toBe(2)

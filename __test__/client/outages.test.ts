@@ -487,27 +487,22 @@ test('latest() is one consistent read, even if it is interrupted', async () => {
   ])
 })
 
-test.each([true, false])(
-  "a lost response to settle() by position never ends another worker's lease (own lease: %s)",
-  async (isOwn) => {
-    const { store, url } = await served()
-    const { consumers } = connect(url)
-    await store.append(eventsOf('a', 1))
-    await consumers.create('jobs', {}, { from: 'start' })
-    await (isOwn ? consumers : store.consumers).receive('jobs', { waitMs: 20_000 })
-    let renew: string[] = []
-    loseResponse('/settle', async () => {
-      renew = (await store.consumers.receive('jobs', { waitMs: 20_000 })).map(({ lease }) => lease)
-    })
-    const settle = () => consumers.settle('jobs', { release: [0] })
-    if (isOwn) expect(await settle()).toEqual({ ignored: [0] })
-    else await rejected(settle, 'ERR_UNREACHABLE', UNKNOWN)
-    expect([renew.length, await store.consumers.settle('jobs', { renew })]).toEqual([
-      1,
-      { ignored: [] },
-    ])
-  },
-)
+test("a lost response to settle() never ends another worker's lease", async () => {
+  const { store, url } = await served()
+  const { consumers } = connect(url)
+  await store.append(eventsOf('a', 1))
+  await consumers.create('jobs', {}, { from: 'start' })
+  const release = (await consumers.receive('jobs', { waitMs: 20_000 })).map(({ lease }) => lease)
+  let renew: string[] = []
+  loseResponse('/settle', async () => {
+    renew = (await store.consumers.receive('jobs', { waitMs: 20_000 })).map(({ lease }) => lease)
+  })
+  expect(await consumers.settle('jobs', { release })).toEqual({ ignored: release })
+  expect([renew.length, await store.consumers.settle('jobs', { renew })]).toEqual([
+    1,
+    { ignored: [] },
+  ])
+})
 
 test.each([undefined, 5, '', '.', '..'])('the consumer name %j is refused', async (name) => {
   const { consumers } = connect((await served()).url)

@@ -521,7 +521,6 @@ describe.each(['Store', 'client'])('%s', (kind) => {
   })
 
   test('a pull consumer leases, retries and settles', async () => {
-    allowWarnings('TETRALOG_AMBIGUOUS_LEASE')
     const { api, store } = await open()
     const name = 'mail/jobs'
     await api.consumers.create(
@@ -556,7 +555,10 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     ).toEqual({ ignored: [] })
     const again = await api.consumers.receive(name, { waitMs: 20_000 })
     expect([facts(again.map(({ event }) => event)), again[0]?.attempt]).toEqual([['f1'], 2])
-    await api.consumers.settle(name, { release: [1], retryAt: new Date(Date.now() + 60_000) })
+    await api.consumers.settle(name, {
+      release: again.map(({ lease }) => lease),
+      retryAt: new Date(Date.now() + 60_000),
+    })
     expect(await api.consumers.receive(name)).toEqual([])
     expect(await api.consumers.get(name)).toEqual(await store.consumers.get(name))
     expect(await api.consumers.get('unknown')).toBeUndefined()

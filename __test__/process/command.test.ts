@@ -319,6 +319,22 @@ test('consumers shows what they have parked, and takes it up again', async () =>
   }
 })
 
+test('consumers --reset gives up timers only with --discard', async () => {
+  const store = await openStore(data)
+  await store.append({ entity: 't', fact: 'trial' })
+  await store.consumers.create('ends', {}, { from: 'start', due: { afterMs: 86_400_000 } })
+  await store.consumers.receive('ends')
+  await store.close()
+  const change = (...flags: string[]) => tetralog(['consumers', data, 'ends', ...flags])
+  expect((await change('--discard')).stderr).toContain('--discard needs --reset')
+  expect(await change('--reset', 'now')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('--discard'),
+  })
+  expect(await change('--reset', 'now', '--discard')).toMatchObject({ code: 0 })
+  expect(await (await openStore(data)).consumers.get('ends')).toMatchObject({ scheduled: 0 })
+})
+
 test('consumers shows filters and timers, and lists only parked events for programs', async () => {
   const store = await openStore(data)
   const endsAt = '2200-01-04T00:00:00.000Z'

@@ -95,6 +95,12 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
   test('a consumer is created, used, changed and deleted from either side', async () => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
     const [a, b] = await pair()
+    await Promise.all(
+      [a, b].flatMap((store) => [
+        rejectedArgument(() => store.consume('new', JOB, () => {}), 'options.from'),
+        rejectedArgument(() => store.consumers.create('c', JOB), 'options.from'),
+      ]),
+    )
     await Promise.all([a, b].map(({ consumers }) => consumers.create('c', JOB, { from: 'start' })))
     await a.append(jobs('xx'))
     const wait = { waitMs: 60_000 }
@@ -103,9 +109,10 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
       await rejectedArgument(() => consumers.settle('c', { done: [1] }), 'settlement.done')
     await a.consumers.settle('c', { done: [0] })
     await a.consumers.create('c', JOB, { from: 'start', attempts: 2 })
-    await b.consumers.create('c', JOB, { from: 'start', attempts: 1 })
-    expect(await a.consumers.receive('c', wait)).toMatchObject([{ event: { position: 1 } }])
-    await a.consumers.settle('c', { retry: [1] })
+    await b.consumers.create('c', JOB, { attempts: 1 })
+    const second = await a.consumers.receive('c', wait)
+    expect(second).toMatchObject([{ event: { position: 1 } }])
+    await a.consumers.settle('c', { retry: second.map(({ lease }) => lease) })
     expect(await a.consumers.parked('c').toArray()).toMatchObject([{ position: 1 }])
     const { consumer } = await worker(b)
     const stopped = rejectedArgument(() => consumer.stopped, 'name')
@@ -139,7 +146,9 @@ describe('a node that has not heard of a change hands out no leases of its earli
     )
     expect(await received).toMatchObject([{ event: { position: 0 }, attempt: 1 }])
     expect(await b.consumers.receive('c')).toEqual([])
-    expect(await a.consumers.settle('c', { retry: [0] })).toEqual({ ignored: [] })
+    expect(
+      await a.consumers.settle('c', { retry: (await received).map(({ lease }) => lease) }),
+    ).toEqual({ ignored: [] })
     expect(await a.consumers.parked('c').toArray()).toMatchObject([{ position: 0 }])
   })
 

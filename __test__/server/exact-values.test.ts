@@ -22,8 +22,8 @@ test.each([0, 100_000])('filters and conditions of HTTP, beside %i other bytes',
   expect((await unless(BOB)).json).toMatchObject({ status: 409, position: 1 })
   expect((await unless('1420000000000000003')).status).toBe(201)
 
-  const body = (author: string) => `{"from":"start","match":{"payload":${by(author)}}}`
-  await call('/consumers/c', { method: 'PUT', body: body(BOB) })
+  const body = (author: string) => `{"match":{"payload":${by(author)}}}`
+  await call('/consumers/c', { method: 'PUT', body: `{"from":"start",${body(BOB).slice(1)}` })
   const { json: leases } = await call('/consumers/c/receive', { body: { waitMs: 10_000 } })
   expect(leases).toMatchObject([{ event: { position: 1 } }])
 

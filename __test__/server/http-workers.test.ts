@@ -23,14 +23,16 @@ test('a worker receives, renews, retries and settles', async () => {
   const receive = () => post('jobs/receive', { waitMs: 20_000 })
   expect(await post('jobs/receive')).toEqual([])
   await store.append([PLACED, PLACED])
-  expect(await receive()).toMatchObject([{ event: { ...PLACED, position: 0 }, attempt: 1 }])
-  expect(await post('jobs/settle', { renew: [0], done: null })).toEqual({ ignored: [] })
-  await post('jobs/settle', { retry: [0] })
-  expect(await receive()).toMatchObject([{ event: { position: 0 }, attempt: 2 }])
+  const [first] = await receive()
+  expect(first).toMatchObject({ event: { ...PLACED, position: 0 }, attempt: 1 })
+  expect(await post('jobs/settle', { renew: [first.lease], done: null })).toEqual({ ignored: [] })
+  await post('jobs/settle', { retry: [first.lease] })
+  const [{ lease, ...second }] = await receive()
+  expect(second).toMatchObject({ event: { position: 0 }, attempt: 2 })
   await post('jobs/settle', { done: [0] })
-  expect(await post('jobs/settle', { renew: [0] })).toEqual({ ignored: [0] })
+  expect(await post('jobs/settle', { renew: [lease] })).toEqual({ ignored: [lease] })
   expect(await receive()).toMatchObject([{ event: { position: 1 } }])
-  for (const wrong of [{ done: [9] }, { done: 1 }, { don: [1] }, { done: [1], park: [1] }])
+  for (const wrong of [{ done: [9] }, { done: 1 }, { don: [1] }, { park: [1] }])
     expect(await post('jobs/settle', wrong)).toMatchObject({ status: 400 })
   expect((await call('/consumers/jobs', { method: 'DELETE', headers: bearer(token) })).status).toBe(
     204,
@@ -149,6 +151,20 @@ test('a worker settles by lease, postpones with retryAt, and gets timers', async
   expect(text).toContain(
     `_next_due_timestamp_seconds{consumer="jobs"} ${Date.parse(late as string) / 1000}\n`,
   )
+})
+
+test('a PUT is refused if it leaves out the start of a new consumer, or the filter of an old one', async () => {
+  const { call } = await jobs()
+  for (const [name, argument] of [
+    ['new', 'from'],
+    ['jobs', 'filter'],
+  ])
+    for (const body of [{ attempts: 3 }, { match: null, from: null }])
+      expect(await call(`/consumers/${name}`, { method: 'PUT', body })).toMatchObject({
+        status: 400,
+        json: { code: 'ERR_INVALID_ARGUMENT', argument },
+      })
+  expect((await call('/consumers')).json).toMatchObject([{ filters: [{ fact: ['placed'] }] }])
 })
 
 test('a PUT with another filter is a conflict while workers in Node.js are attached', async () => {

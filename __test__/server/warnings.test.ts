@@ -9,19 +9,6 @@ import { bareClient } from './kurrent/bare.js'
 import { bearer, PLACED, served } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
-test("a PUT warns only if it drops a consumer's filter by omission", async () => {
-  const { call } = await served()
-  const counts: number[] = []
-  const some = { fact: 'placed' }
-  for (const match of [undefined, undefined, some, {}, some, undefined, some, null]) {
-    const warnings = await warningsOf('TETRALOG_FILTER_DROPPED', async () =>
-      expect((await call('/consumers/jobs', { method: 'PUT', body: { match } })).status).toBe(200),
-    )
-    counts.push(warnings.length)
-  }
-  expect(counts).toEqual([0, 0, 0, 0, 0, 1, 0, 1])
-})
-
 test('a condition on an item of a list warns once, whatever the token', async () => {
   const { call } = await served({ jwt: { secret: fileWith(SECRET) } })
   const warnings = await warningsOf('TETRALOG_FILTER', async () => {

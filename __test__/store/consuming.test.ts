@@ -97,7 +97,6 @@ test('a new consumer begins at the start, now, or at a position', async () => {
   const store = await memoryStore()
   await store.append(eventsOf('a', 4))
   for (const [from, first] of [
-    [undefined, 'a0'],
     ['start', 'a0'],
     [2, 'a2'],
     ['now', 'a4'],

@@ -376,8 +376,8 @@ test('erase() warns if a dead letter keeps its event from a consumer', async () 
     ['mailer', { fact }],
   ] as const) {
     await store.consumers.create(name, filter, { from: 'start' })
-    await store.consumers.receive(name)
-    await store.consumers.settle(name, { park: [0], done: [1] })
+    const first = (await store.consumers.receive(name)).filter(({ event }) => event.position === 0)
+    await store.consumers.settle(name, { park: first.map(({ lease }) => lease), done: [1] })
     await expect.poll(() => store.consumers.parked(name).toArray()).toHaveLength(1)
   }
   const warningsFor = (customer: string) =>

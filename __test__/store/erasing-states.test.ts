@@ -142,8 +142,8 @@ test('her address is erased where it is the name of a member in a filter', async
 test('a consumer that was retrying her event does not write her name back', async () => {
   await store.append(HERS)
   await store.consumers.create('mails', {}, { from: 'start' })
-  await store.consumers.receive('mails')
-  await store.consumers.settle('mails', { retry: [0] })
+  const [{ lease = '' } = {}] = await store.consumers.receive('mails')
+  await store.consumers.settle('mails', { retry: [lease] })
   await erase()
   await store.close()
   expect(filesWith(path, SECRET)).toEqual([])

@@ -236,8 +236,8 @@ test("a consumer's plaintext error and its dead letter are reasons", async () =>
   await (await open(BY_ENTITY)).append(shipped('a'))
   const keyless = await open()
   await keyless.consumers.create('mailer', {}, { from: 'start' })
-  await keyless.consumers.receive('mailer')
-  await keyless.consumers.settle('mailer', { park: [0], error: 'Lane 1' })
+  const [{ lease = '' } = {}] = await keyless.consumers.receive('mailer')
+  await keyless.consumers.settle('mailer', { park: [lease], error: 'Lane 1' })
   await expect.poll(() => keyless.consumers.parked('mailer').toArray()).toHaveLength(1)
   const store = await open(BY_ENTITY)
   expect(await store.erase('a', { append: { entity: 'a', fact: 'erased' } })).toMatchObject(

@@ -406,6 +406,7 @@ describe('the lease of a received event', () => {
     const leases = async () => (await consumers.receive('c')).map(({ lease }) => lease)
     const late = await leases()
     await time.advance(31_000)
+    await time.advance(1000)
     const next = await leases()
     for (const list of ['retry', 'release', 'park', 'renew'])
       expect(await consumers.settle('c', { [list]: late } as never)).toEqual({ ignored: late })
@@ -461,10 +462,12 @@ test.each(['retry', 'done'])(
     const store = await memoryStore()
     await store.append(Array.from({ length: 20 }, () => ({ entity: 'a', fact: 'job' })))
     await store.consumers.create('c', {}, { from: 'start' })
-    await store.consumers.receive('c')
-    await store.consumers.settle('c', { [list]: [0] })
+    const [{ lease = '' } = {}] = await store.consumers.receive('c')
+    await store.consumers.settle('c', { [list]: [lease] })
     await store.retention.set({ name: 'one', match: {}, maxCount: 1 })
-    expect(await store.consumers.receive('c')).toMatchObject([{ event: { position: 19 } }])
+    expect(await store.consumers.receive('c', { waitMs: 20_000 })).toMatchObject([
+      { event: { position: 19 } },
+    ])
     expect((await store.consumers.get('c'))?.missed).toBe(list === 'done' ? 18 : 19)
   },
 )

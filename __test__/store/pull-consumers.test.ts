@@ -17,8 +17,24 @@ async function pulled(entities: string, options?: PullOptions, given?: Store) {
   const { consumers } = store
   await store.append(jobs(entities))
   await consumers.create('c', { fact: 'job' }, { from: 'start', ...options })
-  const receive = async (limit = 100) => shown(await consumers.receive('c', { limit }))
-  return { store, consumers, receive, settle: consumers.settle.bind(consumers, 'c') }
+  const leases = new Map<number, string>()
+  const receive = async (limit = 100, waitMs = 0) => {
+    const received = await consumers.receive('c', { limit, waitMs })
+    for (const { event, lease } of received) leases.set(event.position, lease)
+    return shown(received)
+  }
+  /** Waits for a retry. */
+  const receiveAgain = () => receive(1, 20_000)
+  /** Returns the newest leases of events. */
+  const of = (...positions: number[]) => positions.map((one) => leases.get(one) as string)
+  return {
+    store,
+    consumers,
+    receive,
+    receiveAgain,
+    of,
+    settle: consumers.settle.bind(consumers, 'c'),
+  }
 }
 
 test.each([
@@ -50,24 +66,26 @@ test.each([
   ['entity', 'a', 1],
   ['none', '0', 0],
 ] as const)(
-  'with the order %s, retries come first, and the last one parks',
+  'with the order %s, a failed event is retried, and its last attempt parks it',
   async (order, key, waiting) => {
     allowWarnings('TETRALOG_HANDLER_FAILED')
-    const { consumers, receive, settle } = await pulled('aba', { order, attempts: 2 })
+    const { consumers, receive, settle, receiveAgain, of } = await pulled('aba', {
+      order,
+      attempts: 2,
+    })
     expect(await receive(1)).toBe('0#1')
-    await settle({ release: [0] })
+    await settle({ release: of(0) })
     expect(await receive(1)).toBe('0#1')
-    await settle({ retry: [0] })
-    expect(await receive(1)).toBe('0#2')
-    await settle({ retry: [0], error: 'no mailbox' })
-    expect(await receive(1)).toBe('1#1')
-    await settle({ done: [1] })
+    expect(await receive()).toBe(order === 'none' ? '1#1 2#1' : '1#1')
+    await settle({ retry: of(0), done: [1] })
+    expect(await receiveAgain()).toBe('0#2')
+    await settle({ retry: of(0), error: 'no mailbox' })
     expect(await consumers.parked('c').toArray()).toMatchObject([
       { key, position: 0, attempts: 2, waiting, error: 'no mailbox' },
     ])
     expect(await consumers.retry('c', key)).toBe(1)
-    expect(await receive()).toBe(order === 'none' ? '0#1 2#1' : '0#1')
-    await settle({ park: [0] })
+    expect(await receive()).toBe('0#1')
+    await settle({ park: of(0) })
     await consumers.skip('c', key)
     expect(await receive()).toBe(order === 'none' ? '' : '2#1')
     await settle({ done: [2] })
@@ -81,51 +99,53 @@ test.each([
 )
 
 test('a deleted event is not delivered, and a redacted one comes without its payload', async () => {
-  const { store, consumers, receive, settle } = await pulled('ab')
+  const { store, consumers, receive, settle, of } = await pulled('ab')
   await store.append({ entity: 'c', fact: 'job', payload: 'secret' })
   expect(await receive(1)).toBe('0#1')
   await store.delete({ entity: ['a', 'b'] })
   await store.redact('c')
-  await settle({ retry: [0] })
+  await settle({ retry: of(0) })
   const leases = await consumers.receive('c')
   expect(shown(leases)).toBe('2#1')
   expect(JSON.stringify(leases)).not.toContain('secret')
 })
 
 test('an event that is deleted and then parked does not block its entity', async () => {
-  const { store, consumers, receive, settle } = await pulled('a')
+  const { store, consumers, receive, settle, of } = await pulled('a')
   await receive()
   await store.delete('a')
-  await settle({ park: [0] })
+  await settle({ park: of(0) })
   expect(await consumers.parked('c').toArray()).toEqual([])
   await store.append(jobs('a'))
   expect(shown(await consumers.receive('c', { waitMs: 20_000 }))).toBe('1#1')
 })
 
 test("an event that is deleted and then parked does not block a consumer with the order 'log'", async () => {
-  const { store, consumers, receive, settle } = await pulled('a', { order: 'log' })
+  const { store, consumers, receive, settle, receiveAgain, of } = await pulled('a', {
+    order: 'log',
+  })
   await receive()
-  await settle({ retry: [0] })
+  await settle({ retry: of(0) })
   // While an event waits for its retry, the consumer pauses its reading after the next batch.
   await store.append(jobs('a'))
-  expect(await receive()).toBe('0#2')
+  expect(await receiveAgain()).toBe('0#2')
   await store.delete('a')
-  await settle({ park: [0] })
+  await settle({ park: of(0) })
   expect(await consumers.parked('c').toArray()).toEqual([])
   const { position } = await store.append(jobs('b'))
   expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe(`${position}#1`)
 })
 
 test.each([
-  ['is to be retried at once', { retry: [0] }],
-  ['is next in its backlog', { done: [0] }],
-])('a deleted event that %s is not counted after the next save', async (_, settlement) => {
-  const { store, consumers, receive, settle } = await pulled('aa')
+  ['is to be retried', 'retry'],
+  ['is next in its backlog', 'done'],
+])('a deleted event that %s is not counted after the next save', async (_, list) => {
+  const { store, consumers, receive, settle, receiveAgain, of } = await pulled('aa')
   await receive()
-  await settle({ retry: [0] })
-  expect(await receive()).toBe('0#2')
+  await settle({ retry: of(0) })
+  expect(await receiveAgain()).toBe('0#2')
   await store.delete('a')
-  await settle(settlement)
+  await settle({ [list]: of(0) })
   // Listing the dead letters makes the consumer save.
   await consumers.parked('c').toArray()
   expect(await consumers.get('c')).toMatchObject({ unfinished: 0, error: undefined })
@@ -137,12 +157,13 @@ testOfWriter('a lease expires unless it is renewed, and a late success counts', 
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const time = manualTime()
   await using store = await Store.memory({ time })
-  const { consumers, receive, settle } = await pulled('abca', { attempts: 2 }, store)
+  const { consumers, receive, settle, of } = await pulled('abca', { attempts: 2 }, store)
   expect(await receive()).toBe('0#1 1#1 2#1')
   await time.advance(20_000)
-  await settle({ renew: [1] })
+  await settle({ renew: of(1) })
   await time.advance(20_000)
-  expect(await settle({ done: [0, 1], renew: [2] })).toEqual({ ignored: [2] })
+  expect(await settle({ done: [0, 1], renew: of(2) })).toEqual({ ignored: of(2) })
+  await time.advance(1000)
   expect(await receive()).toBe('2#2 3#1')
   await time.advance(31_000)
   expect(await consumers.get('c')).toMatchObject({
@@ -172,12 +193,12 @@ testOfWriter(
   },
 )
 
-testOfWriter('with retryDelayMs, a retry waits', async () => {
+testOfWriter('a retry waits for retryDelayMs', async () => {
   const time = manualTime()
   await using store = await Store.memory({ time })
-  const { receive, settle } = await pulled('a', { retryDelayMs: [5000, 5000] }, store)
+  const { receive, settle, of } = await pulled('a', { retryDelayMs: [5000, 5000] }, store)
   await receive()
-  await settle({ retry: [0] })
+  await settle({ retry: of(0) })
   expect(await receive()).toBe('')
   await time.advance(5000)
   expect(await receive()).toBe('0#2')
@@ -185,13 +206,13 @@ testOfWriter('with retryDelayMs, a retry waits', async () => {
 
 test('after a restart, unsettled events come again, and the others do not', async () => {
   const folder = temporaryFolder()
-  const { store, receive, settle } = await pulled(
+  const { store, receive, settle, of } = await pulled(
     'abcde',
     { order: 'none' },
     await openStore(folder),
   )
   await receive(4)
-  await settle({ done: [1], park: [2] })
+  await settle({ done: [1], park: of(2) })
   await store.close()
   const { consumers } = await openStore(folder)
   await rejectedArgument(() => consumers.settle('c', { done: [4] }), 'settlement.done')
@@ -209,10 +230,11 @@ test.each(['entity', 'log', 'none'] as const)(
     const seen: string[] = []
     for (let run = 0; run < 5; run++) {
       const store = await openStore(folder)
-      const leases = await store.consumers.receive('c')
+      const leases = await store.consumers.receive('c', { waitMs: run < 4 ? 20_000 : 0 })
       seen.push(shown(leases))
       const action = run === 1 ? 'release' : 'retry'
-      if (leases.length > 0) await store.consumers.settle('c', { [action]: [0] })
+      if (leases.length > 0)
+        await store.consumers.settle('c', { [action]: leases.map(({ lease }) => lease) })
       await store.close()
     }
     expect(seen).toEqual(['0#1', '0#2', '0#2', '0#3', ''])
@@ -222,9 +244,9 @@ test.each(['entity', 'log', 'none'] as const)(
 test('the pause before a retry outlasts a restart', async () => {
   const folder = temporaryFolder()
   const options = { retryDelayMs: [600_000, 600_000] } as const
-  const { store, receive, settle } = await pulled('ab', options, await openStore(folder))
+  const { store, receive, settle, of } = await pulled('ab', options, await openStore(folder))
   await receive(1)
-  await settle({ retry: [0] })
+  await settle({ retry: of(0) })
   await store.close()
   const { consumers } = await openStore(folder)
   expect(shown(await consumers.receive('c', { waitMs: 10_000 }))).toBe('1#1')
@@ -301,20 +323,20 @@ test('too many waiting receivers are refused', { tags: 'slow' }, async () => {
 })
 
 test('a wrong settlement changes nothing', async () => {
-  const { receive, settle } = await pulled('aab')
+  const { receive, settle, of } = await pulled('aab')
   expect(await receive()).toBe('0#1 2#1')
   for (const [settlement, argument] of [
     [{ done: [0, 1] }, 'settlement.done'],
-    [{ done: [0], park: [99] }, 'settlement.park'],
-    [{ done: [0], retry: [0] }, 'settlement.retry'],
+    [{ done: [0], park: [2] }, 'settlement.park[0]'],
+    [{ done: of(0), retry: of(0) }, 'settlement.retry'],
     [{ done: [0, '2'] }, 'settlement.done[1]'],
     [{ done: 0 }, 'settlement.done'],
     [{ ack: [0] }, 'settlement.ack'],
-    [{ retry: [0], error: 1 }, 'settlement.error'],
+    [{ retry: of(0), error: 1 }, 'settlement.error'],
     [undefined, 'settlement'],
   ] as const)
     await rejectedArgument(() => settle(settlement as never), argument)
-  expect(await settle({ renew: [0, 2] })).toEqual({ ignored: [] })
+  expect(await settle({ renew: of(0, 2) })).toEqual({ ignored: [] })
 })
 
 test('wrong options and names are refused', async () => {

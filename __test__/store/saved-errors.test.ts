@@ -340,7 +340,9 @@ test.each([true, false])(
     const warnings = await warningsOf(FAILED, async () => {
       await events.appendToStream('s', [{ type: 'f', data: {} }])
       const eachMessage = () => ({ type: 'STOP', error: new Error(ADA) }) as never
-      const consumer = await events.process(reactor({ processorId: 'r', eachMessage }))
+      const consumer = await events.process(reactor({ processorId: 'r', eachMessage }), {
+        startFrom: 'BEGINNING',
+      })
       await eventually(() => expect(consumer.active).toBe(false))
     })
     expect(warnings).toEqual([

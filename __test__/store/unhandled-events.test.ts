@@ -40,10 +40,11 @@ test.each([
 test('a pull consumer warns once of exhausted attempts, but not of a requested parking', async () => {
   const { consumers } = await withJobs()
   await consumers.create('c', {}, { from: 'start', attempts: 1 })
-  await consumers.receive('c')
-  expect(await warningsOf(FAILED, () => consumers.settle('c', { park: [0] }))).toEqual([])
-  expect(await warningsOf(FAILED, () => consumers.settle('c', { retry: [1, 2] }))).toEqual([
-    expect.stringMatching(/position 1\. .*Set retryDelayMs/),
+  const retry = (await consumers.receive('c')).map(({ lease }) => lease)
+  const park = retry.splice(0, 1)
+  expect(await warningsOf(FAILED, () => consumers.settle('c', { park }))).toEqual([])
+  expect(await warningsOf(FAILED, () => consumers.settle('c', { retry }))).toEqual([
+    expect.stringContaining('position 1. All its attempts have failed.'),
   ])
 })
 
@@ -65,21 +66,6 @@ test('a handler that never ends is reported', async () => {
   handlers.add(hung)
   handlers.end(quick)
   expect(await nextWarning('TETRALOG_LONG_WAIT')).toContain('at position 1,')
-})
-
-test.each([
-  ['timers', { due: { afterMs: 86_400_000 } }],
-  ['parked events', {}],
-])('a reset warns if it drops %s', async (_, options) => {
-  const { consumers } = await withJobs()
-  await consumers.create('c', { entity: ['b', 'c'] }, { from: 'start', ...options })
-  const reset = async (from: number | 'now') => {
-    const park = (await consumers.receive('c')).map(({ lease }) => lease)
-    if (park.length > 0) await consumers.settle('c', { park })
-    return warningsOf(MISSED, () => consumers.reset('c', { from }))
-  }
-  expect(await reset(1)).toEqual([])
-  expect(await reset('now')).toEqual([expect.stringContaining('reset it to position 1,')])
 })
 
 test('a subscription that resumes behind expired events warns once, unless its loop reads missed', async () => {

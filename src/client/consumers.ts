@@ -1,7 +1,6 @@
 // The client's `consumers`: pull consumers over HTTP.
 import { invalidArgument } from '../base/coded-error.js'
 import { isRecord } from '../base/describe.js'
-import { ReceivedEvents } from '../base/received-events.js'
 import { optionalSignal, readFields } from '../base/validate/options.js'
 import { refuseReceived, settlementError } from '../base/validate/settlement.js'
 import { wellFormed } from '../base/validate/text.js'
@@ -16,9 +15,6 @@ export type PullConsumers<Events extends EventType> = Pick<
   'create' | 'receive' | 'settle' | 'get'
 >
 
-/** The lists of a settlement that hand an event on, so that its position may soon name another worker's lease. */
-const HANDING_ON = ['retry', 'park', 'release']
-
 function pathOf(name: string, action = ''): string {
   if (/^\.{0,2}$/.test(wellFormed(name, 'name')))
     throw invalidArgument(
@@ -31,16 +27,15 @@ function pathOf(name: string, action = ''): string {
 export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> {
   // Created on first use, because some runtimes provide no random numbers while a module is loading.
   let ownWorker: string | undefined
-  const received = new ReceivedEvents<{ lease: string; worker: unknown }>()
   const send = (path: string, given: unknown, more?: Partial<TransportRequest>) => {
     const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
   }
   return {
-    async create(name, match = {}, options = {}) {
+    async create(name, match, options = {}) {
       await send(
         pathOf(name),
-        { ...options, match: encodeMatch(match, 'filter') },
+        { ...options, match: match === undefined ? undefined : encodeMatch(match, 'filter') },
         { method: 'PUT', isWrite: true, member: 'name' },
       )
     },
@@ -60,32 +55,19 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
       return (JSON.parse(text) as Lease[]).map((lease) => {
         const [start, after] = memberAfter(text, '{"event":', end)
         end = after
-        received.add(name, lease.event.position, { lease: lease.lease, worker: given.worker })
         return { ...lease, event: eventOf(text.slice(start, end)) }
       })
     },
 
-    async settle(name: string, given: unknown) {
-      const settlement = isRecord(given) ? { ...given } : given
+    async settle(name: string, settlement: unknown) {
       settlementError(Object(settlement).error ?? undefined)
-      // A lease id makes the request safe to repeat. It is translated back in the result.
-      const positions = new Map<unknown, number>()
-      let isOnce = false
-      for (const [list, ids] of Object.entries(isRecord(settlement) ? settlement : {})) {
-        if (!Array.isArray(ids)) continue
-        Object(settlement)[list] = ids.map((id, nth) => {
-          refuseReceived(id, `settlement.${list}[${nth}]`)
-          if (typeof id !== 'number' || !HANDING_ON.includes(list)) return id
-          const lease = received.get(name, id)?.lease
-          if (lease === undefined) isOnce = true
-          else positions.set(lease, id)
-          return lease ?? id
-        })
-      }
-      const request = { isWrite: true, isOnce, member: 'ignored' } as const
+      for (const [list, ids] of Object.entries(isRecord(settlement) ? settlement : {}))
+        if (Array.isArray(ids))
+          for (const [nth, id] of ids.entries()) refuseReceived(id, `settlement.${list}[${nth}]`)
+      const request = { isWrite: true, member: 'ignored' } as const
       const body = new RawJson(jsonOf(settlement, 'settlement'))
       const { ignored } = JSON.parse(await send(pathOf(name, '/settle'), body, request))
-      return { ignored: ignored.map((id: unknown) => positions.get(id) ?? id) }
+      return { ignored }
     },
 
     async get(name) {

@@ -34,8 +34,6 @@ export interface TransportRequest {
   readonly signal?: AbortSignal | undefined
   /** Set for a write, whose errors must report whether it may have been stored. */
   readonly isWrite?: true
-  /** Set for a write that must not be sent again if it may have arrived. */
-  readonly isOnce?: boolean
   /** Set for a subscription, which retries for ever once it has had a response. */
   readonly isEndless?: true
   /** Set for a further request of a subscription that has connected, which retries for ever too. */
@@ -153,7 +151,7 @@ export class HttpTransport {
           (refusals++ === 0 || isEndless || problem.isTokenExpired === true)
         const leftMs =
           isEndless && isTransient ? Infinity : since + this.#timeoutMs + waitMs - Date.now()
-        if (!(isTransient || mayRenew) || leftMs <= 0 || (request.isOnce && written)) {
+        if (!(isTransient || mayRenew) || leftMs <= 0) {
           const error = errorOf({ ...problem, written }, cause)
           if (leftMs <= 0 && (isTransient || mayRenew)) timedOut.add(error)
           throw error

@@ -8,7 +8,7 @@ import { invalidArgument } from '../base/errors.js'
 import { optionalFunction, readFields } from '../base/validate/options.js'
 import { runProcessor } from './processors.js'
 import { EmmettStreams } from './streams.js'
-import type { EmmettStore, EmmettStoreOptions } from './types.js'
+import type { EmmettStore, EmmettStoreOptions, ProcessOptions } from './types.js'
 
 export type * from './types.js'
 
@@ -65,8 +65,8 @@ export function emmettStore(
       return { ...found, state }
     },
     streamExists: (stream) => store.exists(stream),
-    process: (processor, given?: { readonly resume?: boolean | undefined }) =>
-      runProcessor(store, processor, options.positions ?? 'bigint', given?.resume === true),
+    process: (processor, given?: ProcessOptions) =>
+      runProcessor(store, processor, options.positions ?? 'bigint', given),
   }
 }
 

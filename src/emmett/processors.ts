@@ -4,26 +4,56 @@ import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
-import { warn } from '../base/warnings.js'
+import { boolean, oneOf, readFields } from '../base/validate/options.js'
 import type { Consumer, ConsumerOptions, Delivery, RecordedEvent } from '../types/index.js'
 import { nextAfter, ProcessorDriver } from './driver.js'
 import { type Positions, toStored } from './events.js'
 import { decrypts, warnOfFailure } from './failures.js'
-import type { Processor } from './types.js'
+import type { ProcessOptions, Processor } from './types.js'
 
 /**
  * Converts the result of a processor's `start()` to the option `from`. Emmett counts positions from 1, so its
  * checkpoint for an event equals the store's position of the next event.
  */
-function fromOf(started: unknown): ConsumerOptions['from'] {
+function fromOf(
+  { id, type }: Processor,
+  started: unknown,
+  startFrom: ProcessOptions['startFrom'],
+): ConsumerOptions['from'] {
   if (started === 'END') return 'now'
-  const next = nextAfter(started) ?? 0
+  const next = nextAfter(started)
+  if (next === undefined) {
+    if (startFrom === 'END') return 'now'
+    if (startFrom === 'BEGINNING' || type === 'projector') return 'start'
+    // Emmett reports 'BEGINNING' whether a reactor has asked for it or not.
+    throw invalidArgument(
+      'options.startFrom',
+      `is missing, and the reactor ${describe(id)} is new. Call process(reactor, { startFrom: 'END' }) to handle only later events, or pass 'BEGINNING' there to handle all past events too`,
+    )
+  }
   if (Number.isSafeInteger(next)) return next
   throw invalidArgument(
     'processor',
     'has a checkpoint from another event store: delete it, or set startFrom to a globalPosition of this store',
   )
 }
+
+function checkOptions(options: unknown): ProcessOptions {
+  const { startFrom, resume = false } = readFields(options, 'options', ['startFrom', 'resume'])
+  return {
+    startFrom:
+      startFrom === undefined
+        ? undefined
+        : oneOf(startFrom, 'options.startFrom', ['BEGINNING', 'END'] as const),
+    resume: boolean(resume, 'options.resume'),
+  }
+}
+
+const resumeMissing = ({ id }: Processor): Error =>
+  invalidArgument(
+    'options.resume',
+    `is missing, and the projector ${describe(id)} asks to start at the beginning although the store has its checkpoint. If its read model has survived, call process(projector, { resume: true }). If it has truncateOnStart or keeps its read model in memory, call store.consumers.delete(projector.id) before process()`,
+  )
 
 /** The processors that have used personal data. They may stop with the error of an earlier attempt. */
 const privateProcessors = new WeakSet<Processor>()
@@ -32,7 +62,7 @@ export async function runProcessor(
   store: Store,
   processor: Processor,
   given: Positions,
-  resume: boolean,
+  options: unknown = {},
 ): Promise<Consumer> {
   if (typeof processor?.handle !== 'function')
     throw invalidArgument(
@@ -40,6 +70,7 @@ export async function runProcessor(
       `must be a reactor or a projector, not ${describe(processor)}`,
     )
   const { id } = processor
+  const { startFrom, resume } = checkOptions(options)
   const driver = new ProcessorDriver(processor)
   // Only the processors of Emmett 0.43 have this method, and they compare checkpoints as text.
   const positions = 'whenProcessed' in processor ? 'string' : given
@@ -48,21 +79,27 @@ export async function runProcessor(
 
   // Emmett does not reveal whether a projector's read model has survived, and a replay into one that has would count twice.
   let isStartChecked = resume || processor.type !== 'projector'
-  const checkStart = async (): Promise<void> => {
-    const skipsEvents =
-      (await driver.start()) === 'BEGINNING' &&
-      !isNew &&
-      ((await store.consumers.get(id))?.position ?? -1) >= 0
-    if (skipsEvents && !isStartChecked)
-      warn(
-        'TETRALOG_READ_MODEL_PARTIAL',
-        `The projector '${id}' asks to start at the beginning, but continues from the store's checkpoint. If it has truncateOnStart or keeps its read model in memory, call store.consumers.delete() with its id before process(). Otherwise pass { resume: true } to process().`,
-      )
-    isStartChecked = true
+  let hasBegun = false
+  /** Starts the processor, and returns whether its read model may lack the events before the store's checkpoint. */
+  const skipsEvents = async (): Promise<boolean> => {
+    const isAtBeginning = (await driver.start()) === 'BEGINNING'
+    const skips =
+      isAtBeginning && !isStartChecked && ((await store.consumers.get(id))?.position ?? -1) >= 0
+    isStartChecked ||= !skips
+    return !isStartChecked
+  }
+
+  /** Closes the consumer while its handler is still running, so that the event stays unfinished and is redelivered. */
+  const stopAt = async ({ signal }: Delivery): Promise<void> => {
+    void consumer.close({ timeoutMs: 0 })
+    await aborted(signal)
   }
 
   const handle = async (event: RecordedEvent, delivery: Delivery): Promise<void> => {
-    if (!isStartChecked) await checkStart()
+    if (!isStartChecked && (await skipsEvents())) {
+      if (hasBegun) report(resumeMissing(processor), false)
+      return stopAt(delivery)
+    }
     const outcome = await driver.deliver(toStored(event, positions), event.position).finally(() => {
       // A projector's read model may have personal data from earlier runs.
       if (decrypts(processor.type === 'projector' ? store : delivery))
@@ -73,9 +110,7 @@ export async function runProcessor(
       return
     }
     if (outcome.error !== undefined) report(outcome.error, privateProcessors.has(processor))
-    // Close the consumer while this handler is still running, so that the event stays unfinished and is redelivered.
-    void consumer.close({ timeoutMs: 0 })
-    await aborted(delivery.signal)
+    return stopAt(delivery)
   }
 
   // A standby starts its processor only when it takes over, because starting may truncate the processor's read model.
@@ -83,7 +118,7 @@ export async function runProcessor(
   const consume = async (): Promise<Consumer> =>
     store.consume(id, {}, handle, {
       order: 'log',
-      from: isNew ? fromOf(await driver.start()) : undefined,
+      from: isNew ? fromOf(processor, await driver.start(), startFrom) : undefined,
     })
   const consumer = await consume().catch(async (error: unknown) => {
     await driver.close().catch(report)
@@ -91,10 +126,12 @@ export async function runProcessor(
   })
   consumer.stopped.finally(() => driver.close()).catch(report)
   try {
-    if (consumer.active) await (isStartChecked ? driver.start() : checkStart())
+    isStartChecked ||= isNew && consumer.active
+    if (consumer.active && (await skipsEvents())) throw resumeMissing(processor)
+    hasBegun = true
     return consumer
   } catch (error) {
-    await consumer.close()
+    await consumer.close({ timeoutMs: 0 })
     throw error
   }
 }

@@ -105,6 +105,22 @@ export interface Appended<Position = bigint> {
   lastEventGlobalPosition: Position
 }
 
+/** The options of {@link EmmettStore.process}. */
+export interface ProcessOptions {
+  /**
+   * Where a new processor starts, unless it has a checkpoint, or a `startFrom` of its own that is `'END'` or a
+   * checkpoint. Such a reactor is refused without this option, even if its own `startFrom` is `'BEGINNING'`, because
+   * Emmett reports the same for one that has none. Default for a projector: `'BEGINNING'`.
+   */
+  readonly startFrom?: 'BEGINNING' | 'END' | undefined
+  /**
+   * Says that a projector's read model survives a restart. Otherwise, a projector without a checkpoint of its own does
+   * not continue from the store's, because its read model may be empty. It is refused, or stops with a warning if it
+   * was on standby. Default: `false`.
+   */
+  readonly resume?: boolean | undefined
+}
+
 /** The parts of an Emmett reactor or projector that {@link EmmettStore.process} uses. */
 export interface Processor {
   /** The processor's id, which becomes the name of its consumer. */
@@ -167,15 +183,10 @@ export interface EmmettStore<Position = bigint> {
    * The store keeps the checkpoint, so `startFrom` applies only to the first run. If the processor returns `STOP`, the
    * consumer closes. If that `STOP` carries an error, the event is delivered again the next time the processor runs.
    *
-   * A projector without a checkpoint of its own gets a warning when it continues from the store's, because its read
-   * model may be empty. Pass `resume: true` if the read model survives a restart.
-   *
    * @returns The consumer, which is on standby if another process is running the same processor.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the processor needs one of the {@link ProcessOptions}.
    */
-  process(
-    processor: Processor,
-    options: { readonly resume?: boolean | undefined },
-  ): Promise<Consumer>
+  process(processor: Processor, options: ProcessOptions): Promise<Consumer>
   /** Runs a processor with the default options. */
   process(processor: Processor): Promise<Consumer>
 }

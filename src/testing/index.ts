@@ -34,8 +34,8 @@ export type Action<Events extends EventType = AnyEvents> = (
 /** The argument of {@link Scenario.with}: any options of `Store.memory()`, such as `schemas`, and `start`. */
 export interface Setup<Events extends EventType = AnyEvents, P = never> extends MemoryOptions<P> {
   /**
-   * Starts the consumers under test. They handle the events of `given()` before the first step, and whatever they
-   * append for those does not count as new.
+   * Starts the consumers under test. With `from: 'start'`, they handle the events of `given()` before the first step,
+   * and whatever they append for those does not count as new.
    */
   readonly start?: Action<Events> | undefined
 }

@@ -91,7 +91,7 @@ export interface Due {
 export interface ConsumerOptions {
   /**
    * Where a new consumer starts: at the oldest event (`'start'`), at the first event after this call (`'now'`), or at a
-   * position. A consumer that already has a checkpoint ignores this. Default: `'start'`.
+   * position. A new consumer is refused without it, and one that already has a checkpoint ignores it.
    */
   readonly from?: 'start' | 'now' | number | undefined
   /**
@@ -166,9 +166,8 @@ export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'd
    */
   readonly leaseMs?: number | undefined
   /**
-   * The first and the longest delay before a retry, in milliseconds. With it, the consumer backs off and detects
-   * outages as {@link Store.consume} does. Without it, a failed event is delivered again immediately, so even a short
-   * outage uses up its attempts.
+   * The first and the longest delay before a retry, in milliseconds. The consumer backs off and detects outages as
+   * {@link Store.consume} does. Default: `[100, 30_000]`.
    */
   readonly retryDelayMs?: readonly [first: number, most: number] | undefined
   /** Whether events are delivered only once they are in the bucket. Default: as the store's `durability` says. */
@@ -195,8 +194,8 @@ export interface ReceiveOptions {
   /** How long to wait for the first event, in milliseconds, up to 300,000. Default: 0. */
   readonly waitMs?: number | undefined
   /**
-   * A name for the caller. If the consumer has `retryDelayMs`, a caller whose attempts all fail is then slowed down
-   * while the others continue. Default: one name for each `Store` object.
+   * A name for the caller. A caller whose attempts all fail is slowed down while the others continue. Default: one
+   * name for each `Store` object.
    */
   readonly worker?: string | undefined
   /** Aborting it ends the wait. */
@@ -218,27 +217,27 @@ export interface Lease<Events extends EventType = AnyEvents> {
   >
   /** The number of this attempt, starting at 1. */
   readonly attempt: number
-  /**
-   * The id of this lease, to pass to `settle()`. Prefer it to the event's position, because it cannot affect a later
-   * lease of the same event.
-   */
+  /** The id of this lease, to pass to `settle()`. */
   readonly lease: string
 }
 
-/** The outcome of received events, as lists of their lease ids or positions. An event may appear in only one list. */
+/** The outcome of received events, as lists of their lease ids. An event may appear in only one list. */
 export interface Settlement<Id extends number | string = number> {
-  /** Events that were handled successfully. This is accepted even after the lease has expired. */
+  /**
+   * Events that were handled successfully. This is accepted even after the lease has expired, so this list also takes
+   * positions.
+   */
   readonly done?: readonly Id[] | undefined
   /** Events that failed. They are delivered again, or dead-lettered if this was their last attempt. */
-  readonly retry?: readonly Id[] | undefined
+  readonly retry?: readonly string[] | undefined
   /** Events that failed permanently. They are dead-lettered at once. */
-  readonly park?: readonly Id[] | undefined
+  readonly park?: readonly string[] | undefined
   /** Events to deliver again without using up an attempt. */
-  readonly release?: readonly Id[] | undefined
+  readonly release?: readonly string[] | undefined
   /** The earliest time at which to deliver the events in `release` again, as a `Date` or in ISO 8601. */
   readonly retryAt?: Date | string | undefined
   /** Events that are still being handled. Their leases start again. */
-  readonly renew?: readonly Id[] | undefined
+  readonly renew?: readonly string[] | undefined
   /** The error message for the events in `retry` and `park`. Without `encryption`, it is saved in plaintext. */
   readonly error?: string | undefined
 }
@@ -418,6 +417,9 @@ export interface Consumers<Events extends EventType = AnyEvents> {
    *
    * While workers with `distribute` are connected, their definition applies. A different filter, `order` or `due` then
    * rejects with `ERR_CONSUMER_RUNNING`, and the other options are ignored.
+   *
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the consumer is new and `from` is left out, or if it has a filter
+   *   and `match` is left out.
    */
   create(name: string, match?: Filter | readonly Filter[], options?: PullOptions): Promise<void>
   /**
@@ -435,12 +437,15 @@ export interface Consumers<Events extends EventType = AnyEvents> {
    */
   settle(name: string, settlement: StoreSettlement<string>): Promise<SettleResult<string>>
   /**
-   * Reports the outcome of received events by their positions. A position stands for whichever lease the event has now,
-   * so once your lease has expired, send only `done` this way.
+   * Reports the outcome of received events, with positions in `done`. The other lists take only leases, because a
+   * position could stand for another worker's.
    *
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if one of the positions has not been delivered.
    */
-  settle(name: string, settlement: StoreSettlement): Promise<SettleResult>
+  settle(
+    name: string,
+    settlement: StoreSettlement<number | string>,
+  ): Promise<SettleResult<number | string>>
   /** Lists all consumers, ordered by name. */
   list(): Reading<ConsumerInfo>
   /** Returns the status of a consumer, or `undefined` if there is none with this name. */
@@ -465,11 +470,17 @@ export interface Consumers<Events extends EventType = AnyEvents> {
    * `again` may have taken effect without the new checkpoint, so repeat the call.
    *
    * @param name The name of the consumer.
-   * @param options `from` is where to continue: `'start'`, `'now'` or a position.
+   * @param options `from` is where to continue: `'start'`, `'now'` or a position. `discard: true` gives up the
+   *   timers, dead letters and other unfinished events before that.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if there are such events, and `discard` is not set.
    */
   reset(
     name: string,
-    options: { readonly from: 'start' | 'now' | number; readonly again?: boolean | undefined },
+    options: {
+      readonly from: 'start' | 'now' | number
+      readonly again?: boolean | undefined
+      readonly discard?: boolean | undefined
+    },
   ): Promise<void>
   /**
    * Deletes a stopped consumer or a pull consumer, and returns whether it existed.

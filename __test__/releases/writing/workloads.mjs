@@ -236,13 +236,17 @@ export async function pullConsumers(store) {
     { entity: 'pull:*' },
     { from: 'start', attempts: 7, leaseMs: 2000, metadata: { team: 'a' } },
   )
-  const positions = {}
-  while (Object.keys(positions).length < 3)
-    for (const { event } of await store.consumers.receive('pulled', { limit: 3, waitMs: 1000 }))
-      positions[event.entity] = [event.position]
+  const leases = {}
+  while (Object.keys(leases).length < 3)
+    // The first releases with pull consumers had no lease ids.
+    for (const { event, lease } of await store.consumers.receive('pulled', {
+      limit: 3,
+      waitMs: 1000,
+    }))
+      leases[event.entity] = [lease ?? event.position]
   await store.consumers.settle('pulled', {
-    done: positions['pull:done'],
-    park: positions['pull:parked'],
+    done: leases['pull:done'],
+    park: leases['pull:parked'],
     error: 'No paper.',
   })
 }

@@ -30,10 +30,17 @@ const CHANGES = {
   delete: { type: 'boolean', help: 'delete the consumer' },
 } as const satisfies Options
 
+const DISCARD = {
+  discard: {
+    type: 'boolean',
+    help: 'with --reset: give up the timers and dead letters before POSITION',
+  },
+} as const satisfies Options
+
 export const consumers = command({
   summary: 'list consumers, or show and change one with its dead letters',
   usage: 'DIR [NAME]',
-  options: { ...CHANGES, ...OUTPUT, ...STORE },
+  options: { ...CHANGES, ...DISCARD, ...OUTPUT, ...STORE },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
@@ -53,7 +60,8 @@ out, and the figures are those that each consumer last saved.
 
 --retry and --skip reach a running consumer, and exit with code 2 if KEY is not parked. If you pass
 both, the retry comes first, and stands even if the skip fails. For --reset and --delete the
-consumer must be stopped, unless it is a pull consumer.
+consumer must be stopped, unless it is a pull consumer. A reset past timers, dead letters or other
+unfinished events is refused without --discard.
 
 The JSON output has one line per item:
 
@@ -65,6 +73,8 @@ The JSON output has one line per item:
   async run(call) {
     const { args, values, terminal } = call
     const [, name] = args
+    if (values.discard && values.reset === undefined)
+      throw new UsageError('--discard needs --reset')
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined)
         throw new UsageError('NAME is missing: a change applies to one consumer')
@@ -81,9 +91,9 @@ The JSON output has one line per item:
 async function change(
   { consumers }: Store,
   name: string,
-  values: OptionValues<typeof CHANGES>,
+  values: OptionValues<typeof CHANGES & typeof DISCARD>,
 ): Promise<void> {
-  const { retry, skip, reset } = values
+  const { retry, skip, reset, discard } = values
   const notParked = (key: string) =>
     new UsageError(`'${key}' is not parked in the consumer '${name}'`)
   if (retry === '*') await consumers.retry(name)
@@ -94,7 +104,7 @@ async function change(
       throw isInvalid && error.argument === 'key' ? notParked(skip) : error
     })
   }
-  if (reset !== undefined) await consumers.reset(name, { from: startOf(reset) })
+  if (reset !== undefined) await consumers.reset(name, { from: startOf(reset), discard })
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
   }

@@ -121,6 +121,8 @@ export interface ResetRequest {
   readonly start: FollowStart
   /** The option `again`: handlers append their events anew, instead of having them deduplicated. */
   readonly isAgain: boolean
+  /** The option `discard`: unfinished events before the start are given up. */
+  readonly discards: boolean
   /** A random id, which becomes the consumer's new `ConsumerRecord.since`. */
   readonly since: string
 }

@@ -25,9 +25,11 @@ import { EventDelivery } from './handler/delivery.js'
 import { OwnedConsumer } from './handler/owned-consumer.js'
 import type { Handler } from './job.js'
 import { NewestDelivery } from './newest-delivery.js'
+import { refuseWithoutFilter } from './omissions.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { Worker } from './pull/worker.js'
 import { newOwner, pinnedStart } from './run/start.js'
+import { readRecord } from './state/records.js'
 import { warnOfRules } from './timer-expiry.js'
 
 /** Validates the arguments, and resolves once the consumer is running or on standby. */
@@ -56,14 +58,16 @@ export async function consume(
   options.signal?.throwIfAborted()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
   // With `from: 'now'`, the start is fixed here, so that events appended while the consumer starts are delivered.
-  const present = resolveStart(session, options.start)
+  const present = options.start === undefined ? undefined : resolveStart(session, options.start)
   // Reserve the name before the first `await`, so that a second call of `consume()` is refused.
   ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
     // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
     const [resolved] = await Promise.all([present, context.order.settled()])
-    const start = session.isRemote ? await pinnedStart(context, resolved) : resolved
+    const start =
+      session.isRemote && resolved !== undefined ? await pinnedStart(context, resolved) : resolved
+    if (match === undefined) refuseWithoutFilter(name, await readRecord(context.state, name))
     await warnOfRules(context, name, { filters, due: options.due })
     const owner = newOwner()
     const job = { context, name, filters, handler, newestDelivery, options, start, owner }

@@ -15,6 +15,7 @@ import {
   FLUSH_CONSUMER,
   GET_CONSUMER,
   GET_CONSUMERS,
+  RESET_CONSUMER,
   RETRY_PARKED,
   SKIP_PARKED,
 } from './calls.js'
@@ -22,7 +23,6 @@ import { withReadableError } from './encrypted-errors.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
-import { resetConsumer } from './resetting.js'
 import { knownRecord } from './state/records.js'
 
 export function consumersOf(context: StoreContext): Consumers {
@@ -75,16 +75,21 @@ export function consumersOf(context: StoreContext): Consumers {
     },
     async reset(given, options) {
       const name = consumerName(given)
-      const { from, again = false } = readFields(options, 'options', ['from', 'again'])
+      const {
+        from,
+        again = false,
+        discard = false,
+      } = readFields(options, 'options', ['from', 'again', 'discard'])
       if (from === undefined) {
         throw invalidArgument('options.from', "is missing: 'start', 'now' or a position")
       }
       const isAgain = boolean(again, 'options.again')
+      const discards = boolean(discard, 'options.discard')
       const start = startOf({ from })
-      const reset = { name: stopped(name), isAgain, since: randomUUID() }
+      const reset = { name: stopped(name), isAgain, discards, since: randomUUID() }
       return order.run(
         async (slot) =>
-          resetConsumer(context, {
+          writer().call(RESET_CONSUMER, {
             ...reset,
             start: start === 'now' ? await slot.position() : start,
           }),

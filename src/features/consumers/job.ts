@@ -15,8 +15,8 @@ export interface Job {
   readonly options: Pick<CheckedConsumerOptions, 'order' | 'due' | 'concurrency' | 'lineage'> &
     Pick<PullRecord, 'retryDelayMs'>
   readonly pull?: PullRecord
-  /** Where the consumer starts, if it is new. */
-  readonly start: FollowStart
+  /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */
+  readonly start: FollowStart | undefined
   readonly owner: Owner
 }
 

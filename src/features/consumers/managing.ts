@@ -12,6 +12,7 @@ import { readHead } from '../../log/read/single-events.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { AwaitedPosition, HoldRequest, OwnerCommit, ParkedKey, ResetRequest } from './calls.js'
 import type { ConsumerContext } from './context.js'
+import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
 import { applyNote, removeHandover } from './ownership/handover.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
@@ -140,7 +141,7 @@ async function unpark(
 /** Replaces a stopped consumer's record by one with a new checkpoint, and discards its waiting keys and timers. */
 export function reset(
   context: ConsumerContext,
-  { name, start, isAgain, since }: ResetRequest,
+  { name, start, isAgain, discards, since }: ResetRequest,
   effect: Effect,
 ): Promise<void> {
   return context.pullConsumers.whileStopped(name, async (tokens) => {
@@ -152,6 +153,7 @@ export function reset(
     }
     await checkStart(context, start)
     const after = await checkpointOf(context, start)
+    if (old && !discards) await refuseDiscarding(context.state, name, old, positionOf(after))
     // The id makes a repeated call append no second event.
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}

@@ -55,7 +55,7 @@ export interface EventSelection {
 }
 
 export interface CheckedConsumerOptions extends Pick<EventSelection, 'order' | 'due'> {
-  readonly start: FollowStart | 'now'
+  readonly start: FollowStart | 'now' | undefined
   readonly concurrency: number
   readonly distribute: boolean
   readonly leaseMs: number
@@ -99,7 +99,7 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
     )
   }
   return {
-    start: startOf(given),
+    start: namedStart(given),
     ...orderingOf(given),
     distribute,
     leaseMs: leaseMsOf(given.leaseMs ?? 5000),
@@ -119,6 +119,10 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
     onPaused: listener(given.onPaused, 'options.onPaused'),
   }
 }
+
+/** Returns undefined if `from` is left out, which only an existing consumer may do. */
+export const namedStart = ({ from }: Fields<'from'>): FollowStart | 'now' | undefined =>
+  from === undefined ? undefined : startOf({ from })
 
 export function orderingOf(given: Fields<'order' | 'due'>): Pick<EventSelection, 'order' | 'due'> {
   const due = checkDue(given.due)

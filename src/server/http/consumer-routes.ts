@@ -35,7 +35,8 @@ const WRITE_PROBLEMS = {
 }
 
 const optional = (schema: Schema, description: string): Schema => about(orNull(schema), description)
-const LEASES = listOf(about({ anyOf: [TEXT, COUNT] }, 'A lease, or the position of its event.'))
+const LEASES = listOf(about(TEXT, 'A lease.'))
+const EVENTS = listOf(about({ anyOf: [TEXT, COUNT] }, 'A lease, or the position of its event.'))
 
 export const CONSUMER_ROUTES: readonly Route[] = [
   {
@@ -104,11 +105,11 @@ export const CONSUMER_ROUTES: readonly Route[] = [
       onlyOf({
         'match?': about(
           { anyOf: [oneOrMore(ref('Filter')), NULL] },
-          'Its events. Default: all, even if it had a filter.',
+          'Its events. Default: all. Required if it already has a filter.',
         ),
         'from?': about(
           { anyOf: [COUNT, { ...TEXT, enum: ['start', 'now'] }, NULL] },
-          'Where a new consumer begins. Default: start.',
+          'Where it begins. Required for a new consumer, and ignored otherwise.',
         ),
         'order?': optional(
           { ...TEXT, enum: ['entity', 'scope', 'log', 'none', null] },
@@ -128,7 +129,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
         ),
         'retryDelayMs?': optional(
           { ...listOf(COUNT), minItems: 2, maxItems: 2 },
-          'The first and the longest wait before a retry. Default: none.',
+          'The first and the longest wait before a retry. Default: 100 and 30000.',
         ),
         'durability?': optional(
           { type: 'string', enum: ['bucket', 'sync', null] },
@@ -207,7 +208,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     parameters: [CONSUMER],
     body: jsonBody(
       onlyOf({
-        'done?': optional(LEASES, 'Handled.'),
+        'done?': optional(EVENTS, 'Handled.'),
         'retry?': optional(LEASES, 'Failed: delivered again, or parked after the last attempt.'),
         'park?': optional(LEASES, 'Failed for good.'),
         'release?': optional(LEASES, 'Not attempted.'),
@@ -223,7 +224,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     answers: {
       200: json(
         'The leases that were settled before, or had expired.',
-        objectOf({ ignored: LEASES }),
+        objectOf({ ignored: EVENTS }),
       ),
     },
     problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS },

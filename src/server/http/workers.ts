@@ -14,7 +14,6 @@ import { stopping } from '../core/problem.js'
 import { admitAppend, sendReceipt } from './appending.js'
 import { LISTS_BODY_BYTES, readObject, readPosted } from './bodies.js'
 import { consumerOf, noConsumer, sendInfo } from './consumers.js'
-import { hasFilter, warnOfDroppedFilter } from './dropped-filter.js'
 import { lineWriterOf } from './event-lines.js'
 import type { HttpExchange } from './exchange.js'
 import { matchOf } from './filters.js'
@@ -28,9 +27,7 @@ export async function createConsumer(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
   const { match, ...options } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
   const name = parameters.get('name') as string
-  const dropsFilter = match === undefined && (await hasFilter(store, name))
   await store.consumers.create(name, matchOf(match) as Filter, options as PullOptions)
-  if (dropsFilter) warnOfDroppedFilter(name)
   sendInfo(exchange, 200, await consumerOf(call))
 }
 

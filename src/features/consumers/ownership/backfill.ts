@@ -11,6 +11,7 @@ import { checkpointBefore } from '../../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../../types/index.js'
 import { GET_CONSUMER } from '../calls.js'
 import type { Job } from '../job.js'
+import { startOfNew } from '../omissions.js'
 import { refuseWithoutDue } from '../run/regrouping.js'
 import { scheduleTimer } from '../run/timers.js'
 import { deliverable, keyOf, pendingAt } from '../state/key.js'
@@ -42,9 +43,13 @@ export async function beginStandby(
   isNew: boolean,
 ): Promise<Standby> {
   const { context, name, filters, owner } = job
-  const record = await readRecord(context.state, name).catch(() => undefined)
-  if (record === undefined)
-    return { since: undefined, after: positionOf(checkpointBefore(job.start)) }
+  const record = await readRecord(context.state, name).catch(() => null)
+  if (!record) {
+    const start = isNew && record === undefined ? startOfNew(name, job.start) : job.start
+    const after =
+      start === undefined ? context.session.native.newest() : positionOf(checkpointBefore(start))
+    return { since: undefined, after }
+  }
   if (isNew) refuseWithoutDue(name, record, job.options)
   const { since, owner: running } = record
   const isOwnProcess = running?.startedAt === owner.startedAt && running?.pid === owner.pid

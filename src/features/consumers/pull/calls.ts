@@ -12,8 +12,10 @@ import type { PullRecord } from '../state/records.js'
 export interface PullDefinition extends EventSelection {
   readonly name: string
   readonly pull: PullRecord
-  /** Where the consumer starts, if it is new. */
-  readonly start: FollowStart
+  /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */
+  readonly start: FollowStart | undefined
+  /** Set if `filters` match all events only because the caller has passed none. */
+  readonly isFilterOmitted?: boolean | undefined
   /**
    * Set if the caller is a worker. The existing metadata is then kept, and the call fails with ERR_CONSUMER_RUNNING
    * while the consumer is in use with a different selection.
@@ -91,7 +93,7 @@ export type SettleAction = (typeof ACTIONS)[number]
 export interface SettlementEntry extends Deferral {
   readonly position: number
   readonly action: SettleAction
-  /** If this is set, the entry affects only that lease, and no later lease of the same event. */
+  /** The entry affects only this lease, and no later lease of the same event. Only `done` may lack it. */
   readonly leaseId?: number
   /** Accepts `done` even if the lease is unknown, as it is after a restart of the writer. */
   readonly anyLease?: boolean

@@ -61,6 +61,7 @@ export async function createConsumer(
       pull: { ...options.pull, durability },
       name,
       filters,
+      isFilterOmitted: match === undefined,
       start: await start,
     })
     await warnOfRules(context, name, { filters, due: options.due })
@@ -124,24 +125,17 @@ export async function withLeases<T>(
   }
 }
 
-/** Who handles received events, and who settles them. */
-export type Handling = 'here' | 'settled here' | 'elsewhere'
-
+/** `isHandledHere` is false if the events are sent to another process. */
 export function noteReceived(
   context: StoreContext,
-  { name, caller: worker }: ReceiveRequest,
+  { name }: ReceiveRequest,
   grants: Iterable<Grant>,
-  handling: Handling,
+  isHandledHere: boolean,
 ): void {
-  const [receptions, erasedUpTo] = [receptionsOf(context), context.session.keys?.erasedUpTo]
-  const uses = handling === 'here' ? allUses.count : undefined
-  for (const [position, , id] of grants)
-    receptions.add(name, position, {
-      lease: handling === 'elsewhere' ? undefined : id,
-      worker,
-      erasedUpTo,
-      uses,
-    })
+  const { keys } = context.session
+  if (keys === undefined) return
+  const reception = { erasedUpTo: keys.erasedUpTo, uses: isHandledHere ? allUses.count : undefined }
+  for (const [position] of grants) receptionsOf(context).add(name, position, reception)
 }
 
 async function leasesOf(
@@ -153,7 +147,7 @@ async function leasesOf(
   const { name } = request
   const events = await readLeased(context, name, received, signal)
   if ((await deferIncomplete(context, name, events)) && events.size === 0) return undefined
-  noteReceived(context, request, events.keys(), 'here')
+  noteReceived(context, request, events.keys(), true)
   return [...events].map(([[position, attempt, id], event]) => ({
     event,
     attempt,
@@ -271,16 +265,12 @@ export async function settleEvents(
   context.session.refuseIfClosed()
   const send = (sent: readonly SettlementEntry[]) =>
     settleAfterWrites(context, { name, entries: sent })
-  const receptions = receptionsOf(context)
-  const given = Array.from(entries.values(), (entry) => {
-    if (entry.leaseId !== undefined || entry.action === 'done') return entry
-    const leaseId = receptions.get(name, entry.position)?.lease
-    return leaseId === undefined ? entry : { ...entry, leaseId }
-  })
+  const given = [...entries.values()]
   const { keys } = context.session
   const mayQuote = keys && given.some(({ error }) => error !== undefined)
   const settling = mayQuote ? withSavedMessages(context, keys, name, given).then(send) : send(given)
   const { results } = await beforeClosing(context.shutdown, settling)
-  for (const { position, action } of given) if (action === 'done') receptions.delete(name, position)
+  for (const { position, action } of given)
+    if (keys && action === 'done') receptionsOf(context).delete(name, position)
   return { ignored: [...entries.keys()].filter((_, index) => results[index] === 'ignored') }
 }

@@ -112,7 +112,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
         this.run()
       }
       const timer = waitMs > 0 ? setTimeout(endWait, waitMs).unref() : undefined
-      // Without `retryDelayMs`, every attempt counts, so there is no need to track the caller's health.
+      // In one of KurrentDB's groups, every attempt counts, so there is no need to track the caller's health.
       const isJudged = caller !== undefined && this.#pull.retryDelayMs !== undefined
       const worker = identity
         ? this.#workers.see(identity)

@@ -9,7 +9,7 @@ import { readHead } from '../../../log/read/single-events.js'
 import { positionsSpec } from '../../../log/read/spec.js'
 import type { Lease } from '../../../types/index.js'
 import { type Grant, type ReceiveReply, releasesOf, SETTLE } from './calls.js'
-import { type Handling, noteReceived, withLeases } from './client.js'
+import { noteReceived, withLeases } from './client.js'
 import { leaseText } from './options.js'
 
 /** The approximate size of an event without its payload and metadata. */
@@ -87,10 +87,7 @@ function ascendingRuns(positions: Iterable<number>): number[][] {
 export async function passOnEvents(
   context: StoreContext,
   consumer: string,
-  {
-    handling = 'elsewhere',
-    ...options
-  }: { readonly handling?: Handling; readonly signal: AbortSignal },
+  options: { readonly signal: AbortSignal },
   deliver: (events: LeasedEvents) => Promise<boolean>,
 ): Promise<void> {
   const { session, writer } = context
@@ -100,7 +97,7 @@ export async function passOnEvents(
     try {
       // In a shared directory, this thread's view of the log may be behind the writer's.
       if (writer.isOverRpc) await readHead(session)
-      noteReceived(context, request, received.grants, handling)
+      noteReceived(context, request, received.grants, false)
       return (await deliver(events)) ? [events] : []
     } finally {
       const entries = releasesOf([...events.left.values()])

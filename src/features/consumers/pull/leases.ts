@@ -22,7 +22,6 @@ const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
 const EXPIRED = 'The lease expired before the event was settled.'
 const UNEXPLAINED = 'The worker reported a failure without a message.'
 const EXHAUSTED = 'All its attempts have failed.'
-const NO_DELAY = 'Set retryDelayMs, or else even a short outage uses them up.'
 
 interface ActiveLease {
   readonly id: number
@@ -201,14 +200,10 @@ export class EventLeases {
       lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
       return 'ok'
     }
-    if (leaseId === undefined) this.#warnIfAmbiguous(key)
     this.#end(lease, [])
     if (action === 'release') state.schedule.release(key)
     else if (action === 'defer') retries.defer(key, entry)
     else {
-      // Without the id of a lease, the message may come from an earlier delivery.
-      const isRedelivery = position <= this.#earlierUpTo || this.#expiredIds(key).length > 0
-      if (leaseId === undefined && isRedelivery) key.readEpoch = 0
       const message = shortened(String(entry.error ?? UNEXPLAINED))
       const outcome = retries.failed(key, {
         cause: this.#causeOf(action, lease, hasSuccess),
@@ -217,11 +212,9 @@ export class EventLeases {
         error: message,
         isOwnMessage: entry.error === undefined || undefined,
       })
-      // The server's own consumers, such as KurrentDB's groups, have no such option.
-      const lacksDelay = !state.record.pull?.retryDelayMs && !state.name.startsWith('$')
       // A worker with a handler reports this itself, and one that asks for parking knows of it.
       if (outcome === 'park' && action !== 'park' && !lease.worker?.isDistributed)
-        this.warnOfParking(position, lacksDelay ? `${EXHAUSTED} ${NO_DELAY}` : EXHAUSTED)
+        this.warnOfParking(position, EXHAUSTED)
       return outcome
     }
     return 'ok'
@@ -233,15 +226,6 @@ export class EventLeases {
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The consumer '${this.#consumer.state.name}' has given up on the event at position ${position}. ${reason} ${PARKED} This warning appears once, and consumers.parked() lists all such events.`,
-    )
-  }
-
-  #warnIfAmbiguous(key: Key): void {
-    if (this.#ended.get(key)?.position !== key.nextPosition) return
-    if (!isFirstWarningOf(this, 'ambiguity')) return
-    warn(
-      'TETRALOG_AMBIGUOUS_LEASE',
-      `A worker of the consumer '${this.#consumer.state.name}' has settled a redelivered event by its position, which may have ended another worker's lease. Pass the lease that came with the event instead.`,
     )
   }
 

@@ -7,6 +7,7 @@ import { describe } from '../../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../../base/errors.js'
 import { impersonalSummary } from '../../../base/impersonal.js'
 import { parseJson, stringifyJson } from '../../../base/platform.js'
+import { GROUP_PREFIX } from '../../../base/system-events.js'
 import { isDateValue } from '../../../base/validate/clock.js'
 import { integer, oneOf, readFields } from '../../../base/validate/options.js'
 import { refuseReceived, settlementError } from '../../../base/validate/settlement.js'
@@ -14,7 +15,6 @@ import { dateOfTime, readTime } from '../../../base/validate/time.js'
 import { deliveryDurability } from '../../../log/bucket-durability.js'
 import { checkFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
-import { startOf } from '../../../log/subscribe/options.js'
 import type { PullSettings } from '../../../types/index.js'
 import { shortened, textOf } from '../handler/failures.js'
 import {
@@ -23,6 +23,7 @@ import {
   delaysOf,
   type EventSelection,
   leaseMsOf,
+  namedStart,
   type Order,
   orderingOf,
 } from '../options.js'
@@ -54,9 +55,12 @@ const MAX_EVENTS = 4096
 const MAX_WAIT_MS = 300_000
 const MAX_POSITIONS = 32_768
 
-export function pullOptions(
-  options: unknown = {},
-): Pick<PullDefinition, 'order' | 'due' | 'pull'> & { readonly start: FollowStart | 'now' } {
+export function pullOptions(options: unknown = {}): Pick<
+  PullDefinition,
+  'order' | 'due' | 'pull'
+> & {
+  readonly start: FollowStart | 'now' | undefined
+} {
   const given = readFields(options, 'options', PULL_OPTIONS)
   const { retryDelayMs, metadata } = given
   const pull = {
@@ -66,7 +70,14 @@ export function pullOptions(
     ...(given.durability !== undefined && { durability: deliveryDurability(given.durability) }),
     metadata: metadata === undefined ? undefined : metadataText(metadata),
   }
-  return { start: startOf(given), ...orderingOf(given), pull }
+  return { start: namedStart(given), ...orderingOf(given), pull }
+}
+
+/** Adds the default delay before a retry. KurrentDB's groups have none, because its protocol retries at once. */
+export function pullPolicyOf({ name, pull }: PullDefinition): PullRecord {
+  return name.startsWith(GROUP_PREFIX)
+    ? pull
+    : { ...pull, retryDelayMs: delaysOf(pull.retryDelayMs) }
 }
 
 function metadataText(value: unknown): string {
@@ -161,17 +172,28 @@ export function leaseText(name: string, position: number, leaseId: number): stri
   return `${text}.${crc32(`${name} ${text}`).toString(36)}`
 }
 
+/** A position does not say which lease is meant, and the event's current one may be another worker's. */
+const leaseMissing = (argument: string, value: unknown): Error =>
+  invalidArgument(
+    argument,
+    `must be the lease that receive() returned with the event, not ${describe(value)}: only done takes a position`,
+  )
+
 function leaseOf(
   name: string,
   value: unknown,
   argument: string,
+  takesPosition: boolean,
 ): Pick<SettlementEntry, 'position' | 'leaseId'> {
   refuseReceived(value, argument)
-  if (typeof value !== 'string') return { position: positionOf(value, argument) }
+  if (typeof value !== 'string') {
+    if (takesPosition) return { position: positionOf(value, argument) }
+    throw leaseMissing(argument, value)
+  }
   const [first = '', second = ''] = value.split('.')
   const [position, leaseId] = [Number(first), Number.parseInt(second, 36)]
   if (value === leaseText(name, position, leaseId)) return { position, leaseId }
-  const problem = `is ${describe(value)}, which is not a lease of the consumer '${name}': pass the lease that receive() returned, or the event's position as a number`
+  const problem = `is ${describe(value)}, which is not a lease of the consumer '${name}': pass the lease that receive() returned`
   throw invalidArgument(argument, problem)
 }
 
@@ -219,13 +241,10 @@ export function entriesOf(
   for (const action of SETTLEMENT_LISTS) {
     const [list, argument] = [given[action] ?? [], `settlement.${action}`]
     if (!Array.isArray(list))
-      throw invalidArgument(
-        argument,
-        `must be a list of leases or positions, not ${describe(list)}`,
-      )
+      throw invalidArgument(argument, `must be a list of leases, not ${describe(list)}`)
     refuseTooMany(entries.size + list.length)
     for (const [index, value] of list.entries()) {
-      const lease = leaseOf(name, value, `${argument}[${index}]`)
+      const lease = leaseOf(name, value, `${argument}[${index}]`, action === 'done')
       const other = lists.get(value) ?? action
       if (other !== action)
         throw invalidArgument(
@@ -248,6 +267,7 @@ export function checkSettle({ name, entries, worker, leaving }: SettleRequest): 
         throw invalidArgument('settlement.error', 'must be summarised in a short text')
     positionOf(position, 'settlement')
     oneOf(action, 'settlement', ACTIONS)
+    if (action !== 'done' && entry.leaseId === undefined) throw leaseMissing('settlement', position)
     if (!Number.isFinite(retryAt + retryAfterMs + longestMs))
       throw invalidArgument('settlement.retryAt', 'must be a time')
   }

@@ -19,6 +19,7 @@ import { unlessAborted } from '../../../base/loop/abort.js'
 import { Locks } from '../../../base/loop/locks.js'
 import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
+import { refuseWithoutFilter } from '../omissions.js'
 import type { RecordsUpdate } from '../ownership/owners.js'
 import type { OwnerReply } from '../ownership/protocol.js'
 import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../state/records.js'
@@ -87,6 +88,7 @@ export class PullConsumerRegistry {
     const record = await this.#record(name)
     if (record === undefined && worker === 'standby')
       throw await unknownConsumer(this.#contextOf().state, name)
+    if (given.isFilterOmitted) refuseWithoutFilter(name, record)
     const pull = worker ? { ...given.pull, metadata: record?.pull?.metadata } : given.pull
     const definition = { ...given, pull }
     const start = async () => (await this.#start(name, async () => definition)) !== undefined

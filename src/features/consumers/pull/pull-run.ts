@@ -12,7 +12,7 @@ import { LogConsumer } from '../run/consumer.js'
 import { newOwner, prepare } from '../run/start.js'
 import type { PullDefinition, PullReplies, PullRequest, PullStatus, ReceiveReply } from './calls.js'
 import { LeaseDispatcher } from './lease-dispatcher.js'
-import { selectionOf } from './options.js'
+import { pullPolicyOf, selectionOf } from './options.js'
 
 /** A run ends after it has been unused for this long. The next call starts a new one. */
 const IDLE_MS = 10_000
@@ -47,7 +47,8 @@ export class PullRun {
       hold: (call) => context.owners.hold(name, owner, call),
       async prepare() {
         const definition = await define()
-        const { order, due, pull } = definition
+        const { order, due } = definition
+        const pull = pullPolicyOf(definition)
         const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
         // `prepare()` saves under this lease, so it fails if another node has taken over.
         const nodeLease = await leaseOf()

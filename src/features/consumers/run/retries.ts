@@ -25,7 +25,7 @@ const BLAMELESS_MS = 1000
 
 export interface RetryOptions {
   readonly attempts: number
-  /** Without it, retries are immediate and outages are not detected. Only pull consumers can omit it. */
+  /** Without it, retries are immediate and outages are not detected. Only KurrentDB's groups lack it. */
   readonly retryDelayMs?: readonly [first: number, max: number] | undefined
   readonly onExhausted?: 'park' | 'stop'
 }

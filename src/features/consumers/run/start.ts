@@ -15,6 +15,7 @@ import { SAVE_CONSUMER } from '../calls.js'
 import { CrashDetector } from '../handler/crashes.js'
 import type { DeliveryOwner } from '../handler/delivery.js'
 import type { Job } from '../job.js'
+import { startOfNew } from '../omissions.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
 import {
@@ -65,11 +66,12 @@ export async function prepare(
   standby?: Standby,
   lost?: AbortSignal,
 ): Promise<PreparedRun> {
-  const { context, name, filters, pull, options, start, owner } = job
+  const { context, name, filters, pull, options, owner } = job
   const { session, writer, time } = context
   const { order, due, concurrency } = options
   const stored = await readRecord(context.state, name)
-  await checkStart(context, stored?.after ?? start)
+  const start = stored?.after ?? startOfNew(name, job.start)
+  await checkStart(context, start)
   const after = stored?.after ?? (await checkpointOf(context, start))
   if (stored !== undefined && isNew) refuseWithoutDue(name, stored, options)
   const regroups = stored !== undefined && (await needsRegrouping(context, name, stored, options))

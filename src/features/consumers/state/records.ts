@@ -80,6 +80,7 @@ export interface WaitingSummary {
 export interface PullRecord {
   readonly attempts: number
   readonly leaseMs: number
+  /** Missing if a pull consumer was created without it. See `pullPolicyOf()`. */
   readonly retryDelayMs?: readonly [first: number, max: number] | undefined
   readonly durability?: DeliveryDurability | undefined
   /** The option `metadata`, as JSON text. */
@@ -205,16 +206,19 @@ export async function readSummarizedKeys(
 }
 
 /**
- * Lists the waiting keys of a consumer. Rejects if a record was lost to damage, because its events would be skipped.
+ * Lists the waiting keys of a consumer. By default it rejects if a record was lost to damage, because its events would be
+ * skipped.
  */
 export async function* listKeys(
   state: StateLog,
   consumer: string,
   since: string,
+  lost: 'reject' | 'skip' = 'reject',
 ): AsyncGenerator<KeyPage, void> {
   const prefix = keyRecordName(consumer, '')
   for await (const page of state.find('waiting', prefix)) {
     yield page.flatMap(({ name, value }) => {
+      if (value === undefined && lost === 'skip') return []
       if (value === undefined) throw stateLost(consumer)
       const [key, record] = [name.slice(prefix.length), decodeKey(value, since)]
       return record === undefined || isPlaceholderKey(key) ? [] : [[key, record] as const]

@@ -187,11 +187,14 @@ export class GroupDispatcher {
   async #receive(limit: number): Promise<Lease[]> {
     const { signal } = this.#stop
     readInTurns(signal, this.readers[0]?.call.exchange.turns)
-    const options = { limit, waitMs: WAIT_MS, signal, handling: 'settled here' } as const
+    const options = { limit, waitMs: WAIT_MS, signal }
     let leases: Lease[] = []
     await passOnEvents(contextOf(this.#store, 'receive'), this.#name, options, async (events) => {
       leases = (await events.first(MAX_RECEIVED_BYTES, signal)).leases
-      for (const lease of leases) events.take(lease)
+      for (const lease of leases) {
+        events.take(lease)
+        this.#settlements.hold(lease)
+      }
       return leases.length > 0
     })
     return leases

@@ -1,7 +1,7 @@
 // Passes the acks and nacks of a group's readers to its pull consumer, in batches.
 import { Mutex } from '../../../base/loop/mutex.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
-import type { Consumers } from '../../../types/index.js'
+import type { Consumers, Lease, Settlement } from '../../../types/index.js'
 
 export type SettlementKind = 'done' | 'retry' | 'park' | 'release' | 'renew'
 
@@ -15,6 +15,8 @@ export class Settlements {
   readonly #name: string
   readonly #onError: (error: unknown) => void
   readonly #order = new Mutex()
+  /** The leases that have not ended, by position. */
+  readonly #leases = new Map<number, string>()
   /** The batch that is being collected. All failures in a batch share one reason. */
   #next: Batch | undefined
   #timer: NodeJS.Timeout | undefined
@@ -26,12 +28,20 @@ export class Settlements {
     this.#onError = onError
   }
 
+  hold({ event, lease }: Lease): void {
+    this.#leases.set(event.position, lease)
+  }
+
   add(position: number, verdict: SettlementKind, reason?: string): void {
+    // An ack counts even after its lease has ended.
+    const id = verdict === 'done' ? position : this.#leases.get(position)
+    if (verdict !== 'renew') this.#leases.delete(position)
+    if (id === undefined) return
     const error = reason?.slice(0, MAX_REASON_LENGTH).toWellFormed()
     if (this.#next !== undefined && !fits(this.#next, position, error)) void this.flush()
     this.#timer ??= setTimeout(() => void this.flush(), LINGER_MS)
     this.#next ??= { verdicts: new Map(), error }
-    this.#next.verdicts.set(position, verdict)
+    this.#next.verdicts.set(position, [verdict, id])
     this.#next.error ??= error
   }
 
@@ -46,20 +56,20 @@ export class Settlements {
   }
 
   async #settle(batch: Batch): Promise<void> {
-    const lists: Record<SettlementKind, number[]> = {
+    const lists: Record<SettlementKind, (number | string)[]> = {
       done: [],
       retry: [],
       park: [],
       release: [],
       renew: [],
     }
-    for (const [position, verdict] of batch.verdicts) lists[verdict].push(position)
-    await this.#consumers.settle(this.#name, { ...lists, error: batch.error })
+    for (const [verdict, id] of batch.verdicts.values()) lists[verdict].push(id)
+    await this.#consumers.settle(this.#name, { ...lists, error: batch.error } as Settlement)
   }
 }
 
 interface Batch {
-  readonly verdicts: Map<number, SettlementKind>
+  readonly verdicts: Map<number, readonly [verdict: SettlementKind, id: number | string]>
   error: string | undefined
 }
 
