@@ -24,10 +24,8 @@ await store.consume('mails', { entity: 'order:1' }, fail, {
 })
 await store.consumers.create('jobs', {}, { from: 'start' })
 
-// With a file of tokens, even an empty one, calls without a token are refused, which is checked too.
-const tokens = join(folder, 'tokens')
-writeFileSync(tokens, '')
-const { url, token, close } = await listen(store, serveOptions({ port: 0, tokens }))
+// Calls without a token are refused, which is checked too.
+const { url, token, close } = await listen(store, serveOptions({ port: 0 }))
 
 writeFileSync(
   join(folder, 'hooks.py'),

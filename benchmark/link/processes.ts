@@ -65,17 +65,8 @@ export class Server extends Other {
   readonly url: Promise<string>
 
   constructor(path: string, ...flags: string[]) {
-    const words = [
-      'serve',
-      path,
-      '--create',
-      '--anonymous',
-      '--host',
-      '127.0.0.1',
-      '--port',
-      '0',
-      ...flags,
-    ]
+    const access = flags.includes('--tokens') ? flags : ['--anonymous', ...flags]
+    const words = ['serve', path, '--create', '--host', '127.0.0.1', '--port', '0', ...access]
     const child = spawn(process.execPath, [inProject('dist/src/cli/main.js'), ...words], {
       stdio: ['ignore', 'pipe', 'inherit'],
     })

@@ -84,7 +84,7 @@ export class Cluster {
   /** Resolves when every process has had appends acknowledged. */
   async start(linked: Linked, calls: number): Promise<void> {
     const tokens = join(this.folder, 'tokens')
-    writeFileSync(tokens, `admin ${TOKEN}\n`, { mode: 0o600 })
+    writeFileSync(tokens, `admin ${TOKEN} nodes\n`, { mode: 0o600 })
     for (let nth = 0; nth < 3; nth++) {
       let text = JSON.stringify(this.address)
       const fromNodes = await Relay.to()
