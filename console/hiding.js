@@ -39,15 +39,15 @@ const hasContent = ({ payload, metadata }) => (payload ?? metadata) !== undefine
 async function hide(path, { id, entity }, options) {
   const body = { match: { id, entity: { exact: entity } }, ...options }
   const dryRun = await send('POST', path, { ...body, dryRun: true })
-  const { lostStates = [], lostReadModels = [] } = await dryRun.json()
-  const lost = visible([...lostStates, ...lostReadModels].join(', '))
+  const { lostStates = [], lostReadModels = [], partialTables = [] } = await dryRun.json()
+  const lost = visible([...lostStates, ...lostReadModels, ...partialTables].join(', '))
   const reason = `A retention rule has hidden older events, so these cannot be rebuilt: ${lost}`
   if (
     lost !== '' &&
     !(await confirmed('Lose states?', ['Cancel', 'Lose them'], h('p', {}, reason)))
   )
     return false
-  await send('POST', path, body)
+  await send('POST', path, partialTables.length > 0 ? { ...body, partial: true } : body)
   return true
 }
 

@@ -21,6 +21,7 @@ import { retentionOf } from './features/deletion/retention.js'
 import { acceptVault } from './features/encryption/accept-vault.js'
 import { stopEncrypting } from './features/encryption/declaring.js'
 import { erase, rewrap } from './features/encryption/erase.js'
+import { vaultSessionOf } from './features/encryption/key-cache.js'
 import { whileImporting } from './features/encryption/late-events.js'
 import { projectInto } from './features/external-projections/projection.js'
 import { execute } from './features/folds/commands/execute.js'
@@ -244,7 +245,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     })
     Object.defineProperty(Store.prototype, PROJECT_INTO, {
       value(this: Store, openTarget: OpenTarget<unknown>, options: unknown) {
-        return projectInto(Store.#contextOf(this, 'projectInto'), openTarget, options)
+        const context = Store.#contextOf(this, 'projectInto')
+        return projectInto(context, openTarget, options, vaultSessionOf(context.session))
       },
     })
   }

@@ -29,6 +29,7 @@ const followers = [
     name: 'invoices',
     match: { fact: 'issued' },
     reset: (sql) => sql.query('CREATE TABLE invoices (name text)'),
+    remove: (sql, entity) => sql.query('DELETE FROM invoices WHERE name = $1', [entity]),
     apply: (sql, { entity }) => sql.query('INSERT INTO invoices VALUES ($1)', [entity]),
   }),
 ]

@@ -351,6 +351,7 @@ test('after an outage, a repeated retention.set() applies its rule, and upTo() o
   const database = new sqlite.Database()
   onTestFinished(() => database.close())
   await using table = await projectInto(store, database, {
+    remove: 'never',
     name: 'table',
     match: { entity: 'order:1' },
     reset() {},

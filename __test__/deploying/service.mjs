@@ -91,6 +91,7 @@ const table = await projectInto(store, pool, {
     sql.query(
       `DROP TABLE IF EXISTS holds; CREATE TABLE holds (${columns.map((c) => `${c} text`)})`,
     ),
+  remove: (sql, entity) => sql.query('DELETE FROM holds WHERE show = $1', [entity]),
   apply(sql, { entity, position, payload }) {
     const row = { position, seats: payload[field], show: entity }
     return sql.query(

@@ -228,6 +228,7 @@ test("'tetralog/sql' loads with import and require, without pg", async () => {
     Store.memory().then(async (store) => {
       await store.append({ entity: 'a', fact: 'f' })
       const projection = await projectInto(store, new sqlite.Database(), {
+        remove: 'never',
         name: 'a',
         // @ts-expect-error: the types are there.
         reset: (sql) => sql.query,

@@ -14,13 +14,14 @@ import {
   startNats,
   startPostgres,
 } from '../helpers/journal-servers.js'
+import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { counter, filtersFor, rowPerEvent } from './application.mjs'
 import { expectToContinue, WORKLOAD_WARNINGS } from './continuing.js'
 import { Fixture, releasesWith, slowUnlessNewest } from './fixtures.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE', 'TETRALOG_PROJECTION_UNSAFE', ...WORKLOAD_WARNINGS)
+allowWarnings('TETRALOG_JOURNAL_UNSAFE', ...WORKLOAD_WARNINGS)
 
 let postgres: Postgres
 
@@ -96,7 +97,9 @@ describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
     await fixture.expectReadings(store)
     for (const filter of filtersFor('sql', fixture.has)) {
       for (const event of [filter.miss, filter.hit(3)]) await store.append(event)
-      const options = { ...rowPerEvent(filter), reset: () => expect.unreachable() }
+      const old = { ...rowPerEvent(filter), reset: () => expect.unreachable() }
+      await rejectedArgument(() => projectInto(store, database, old as never), 'options.remove')
+      const options = { ...old, remove: () => expect.unreachable() }
       await using projection = await projectInto(store, database as pg.Pool, options)
       await projection.upTo()
       const rows = await rowsOf(`SELECT position FROM ${options.name} ORDER BY position`)
@@ -110,6 +113,7 @@ describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
     const fixture = new Fixture(release, 'sql')
     const database = new sqlite.Database(fixture.path('tables.sqlite'))
     onTestFinished(() => database.close())
+    database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL')
     await expectEachOnce(fixture, database, async (text) => database.all(text))
   })
 
@@ -134,6 +138,7 @@ test.runIf(hasPostgres)(
     const options = {
       ...rowPerEvent({ name: 'in-north', match: {} }),
       reset: () => expect.unreachable(),
+      remove: () => expect.unreachable(),
     }
     await using projection = await projectInto(store, pool, options)
     await projection.upTo(await store.append({ entity: 'item', fact: 'noted' }))

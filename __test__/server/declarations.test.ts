@@ -210,6 +210,7 @@ describe('a new release changes a field that the old one filters on', () => {
     await using old = await connect(OLD)
     const applied: number[] = []
     const table = await projectInto(old, new sqlite.Database(':memory:'), {
+      remove: 'never',
       name: 'hull',
       match,
       reset: () => {},

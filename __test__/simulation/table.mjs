@@ -19,6 +19,7 @@ export async function startTable(store, file, random) {
       sql.run('INSERT INTO applied VALUES (?)', position)
       if (random(200) === 0) throw new Error('fails after its statement')
     },
+    remove: () => assert.fail('none of its events has changed'),
     onRetry() {},
   }).catch((error) => {
     database.close()

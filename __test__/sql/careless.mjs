@@ -167,13 +167,16 @@ const FORMS = {
     await nest(sql, (inner) => insert(inner, n))
     if (isFirst) fail()
   },
-  ...(adapterSource && { unsent: (sql, n) => prepare(sql, n) && insert(sql, n) }),
+  ...(adapterSource && {
+    unsent: (sql, n, isFirst) => (!isFirst || prepare(sql, n)) && insert(sql, n),
+  }),
   ...(builder === 'kysely' && {
-    async 'unsent table'(trx, n) {
-      await trx.schema.createTable('other').addColumn('a', 'text')
+    async 'unsent table'(trx, n, isFirst) {
+      if (isFirst) await trx.schema.createTable('other').addColumn('a', 'text')
       await insert(trx, n)
     },
-    'unsent in a schema': (trx, n) => trx.withSchema('a').schema.dropTable('b') && insert(trx, n),
+    'unsent in a schema': (trx, n, isFirst) =>
+      (!isFirst || trx.withSchema('a').schema.dropTable('b')) && insert(trx, n),
     async 'schema changes'(trx, n) {
       await trx.schema.createTable('other').addColumn('a', 'text').execute()
       await trx.executeQuery(trx.schema.alterTable('other').addColumn('b', 'text').compile())
@@ -184,12 +187,12 @@ const FORMS = {
 }
 
 let outcome
-process.on('warning', ({ code }) => code === 'TETRALOG_PROJECTION_UNSAFE' && outcome.warnings++)
+process.on('warning', ({ code }) => code === 'TETRALOG_PROJECTION_STOPPED' && outcome.stops++)
 const outcomes = {}
 const store = await Store.memory()
 const receipt = await store.append([0, 1, 2].map(() => ({ entity: 'e', fact: 'f' })))
 for (const [revision, [name, form]] of Object.entries(FORMS).entries()) {
-  outcome = { failures: 0, warnings: 0 }
+  outcome = { failures: 0, stops: 0 }
   const projection = await projectInto(store, database, {
     name: 'lines',
     revision,
@@ -198,12 +201,14 @@ for (const [revision, [name, form]] of Object.entries(FORMS).entries()) {
         run(sql, 'CREATE TABLE lines (n int NOT NULL)'),
       ),
     apply: (sql, { position }) => form(sql, position, position === 1 && outcome.failures === 0),
+    remove: 'never',
     onRetry({ error }) {
       if (++outcome.failures > 1) throw error
     },
   })
   await projection.upTo(receipt)
-  if (name === 'used after the commit') await swallowed(kept)
+  if (name === 'used after the commit')
+    await Promise.allSettled([swallowed(kept), projection.stopped])
   await projection.close()
   await turn()
   const select = 'SELECT n FROM lines ORDER BY n'

@@ -14,9 +14,9 @@ const PROGRAM = fileURLToPath(new URL('careless.mjs', import.meta.url))
 const NEWEST = process.env.TETRALOG_NEWEST_NODE
 const [KYSELY, DRIZZLE] = blocks('guides/sql.md', 'js').match(/^const adapter = \{.*?^\}/gms) ?? []
 
-const applied = { rows: '0,1,2', failures: 0, warnings: 0 }
+const applied = { rows: '0,1,2', failures: 0, stops: 0 }
 const retried = { ...applied, failures: 1 }
-const warned = { ...applied, warnings: 1 }
+const stopped = { ...applied, stops: 1 }
 
 async function expectOnce(setup: Record<string, unknown>, node = process.execPath): Promise<void> {
   const { stdout } = await promisify(execFile)(node, [PROGRAM, JSON.stringify(setup)], {
@@ -28,7 +28,7 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
     'unawaited chain': applied,
     'list of promises': applied,
     'used during the retry': retried,
-    'used after the commit': warned,
+    'used after the commit': stopped,
     'swallowed error': retried,
     'queued behind an error': retried,
     ROLLBACK: retried,
@@ -36,10 +36,10 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
     'DELETE FROM tetralog_projections': retried,
     'DROP TABLE tetralog_projections': retried,
     nested: retried,
-    unsent: 'adapterSource' in setup ? warned : undefined,
+    unsent: 'adapterSource' in setup ? retried : undefined,
     ...(setup.builder === 'kysely' && {
-      'unsent table': warned,
-      'unsent in a schema': warned,
+      'unsent table': retried,
+      'unsent in a schema': retried,
       'schema changes': applied,
     }),
   })

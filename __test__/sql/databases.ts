@@ -39,6 +39,7 @@ export async function counting(
       const count = () => run(sql, countSql(event.entity))
       return ready instanceof Promise ? ready.then(count) : count()
     },
+    remove: (sql, entity) => run(sql, `DELETE FROM counts WHERE entity = '${entity}'`),
     ...rest,
   })
   atEnd(() => projection.close())

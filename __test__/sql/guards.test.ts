@@ -1,4 +1,4 @@
-// What projectInto() refuses, and what it warns of.
+// What projectInto() refuses, and what stops it.
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -13,7 +13,7 @@ import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { counting, countSql, countsIn, memoryDatabase } from './databases.js'
 
-const UNSAFE = 'TETRALOG_PROJECTION_UNSAFE'
+const STOPPED = 'TETRALOG_PROJECTION_STOPPED'
 type Work = (sql: sqlite.Database) => Promise<void>
 const query = async (sql: sqlite.Database, text: string) => sql.all(text)
 
@@ -33,7 +33,7 @@ test.each([
   { text: 'rollback' },
   'BEGIN; BEGIN',
 ])('%j is refused', (text) =>
-  expect(() => new TransactionControl(false).checked(text)).toThrow('reset or apply'),
+  expect(() => new TransactionControl(false).checked(text)).toThrow('reset, apply or remove'),
 )
 
 /** A part of a Drizzle statement. Its text is a string in Drizzle 1.0, and a list of strings in earlier versions. */
@@ -47,7 +47,7 @@ test.each([['COMMIT'], [['COMMIT']]])(
   (value) => {
     const check = (kind: string) => () =>
       new TransactionControl(false).checked({ queryChunks: [chunkOf(kind, value)] })
-    expect(check('StringChunk')).toThrow('reset or apply')
+    expect(check('StringChunk')).toThrow('reset, apply or remove')
     expect(check('Param')).not.toThrow()
   },
 )
@@ -171,30 +171,64 @@ test('another definition with the same name and revision is refused', async () =
   ).toMatchInlineSnapshot(`"e3b0c44298:ae1eca8b0a:"`)
 })
 
-test("a write of the program inside the projection's transaction raises a warning", async () => {
+test("a write of the program inside the projection's transaction is committed, and stops it", async () => {
   const [store, database] = [await memoryStore(), memoryDatabase()]
   const [entered, goOn] = [gate(), gate()]
   const before = (_: RecordedEvent) => entered.resolve() ?? goOn.promise
   const projection = await counting(store, database, { before })
-  const warnings = await warningsOf(UNSAFE, async () => {
+  const warnings = await warningsOf(STOPPED, async () => {
     await store.append(eventsOf('a', 1))
     await entered.promise
     database.exec(countSql('other'))
     goOn.resolve()
-    await projection.upTo()
+    await expect(projection.stopped).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' })
   })
-  expect(warnings).toEqual([expect.stringContaining('shares its SQLite connection')])
+  expect(warnings).toEqual([expect.stringContaining('a connection of its own')])
+  expect(countsIn(database)).toEqual({ a: 1, other: 1 })
+  expect(await store.problems()).toMatchObject([{ code: 'PROJECTION_STOPPED' }])
 })
 
-test('a SQLite file that cannot roll back is refused, or warned of if only a kill shows it', async () => {
+test('a late statement stops the projection, and is a problem until a rebuild', async () => {
+  const [store, database] = [await memoryStore(), memoryDatabase()]
+  let kept: sqlite.Database | undefined
+  const before = (_: RecordedEvent, sql: sqlite.Database) => {
+    kept = sql
+  }
+  const projection = await counting(store, database, { before })
+  await projection.upTo(await store.append(eventsOf('a', 1)))
+  await warningsOf(STOPPED, async () => {
+    expect(() => kept?.exec(countSql('late'))).toThrow('transaction has ended')
+    await expect(projection.upTo()).rejects.toThrow('may lack that write')
+    await expect(projection.stopped).rejects.toThrow('may lack that write')
+  })
+  await (await counting(store, database)).close()
+  expect(await store.problems()).toMatchObject([{ code: 'PROJECTION_OUTDATED' }])
+  await (await counting(store, database, { revision: 2 })).upTo()
+  await expect.poll(() => store.problems()).toEqual([])
+})
+
+test.each([undefined, true, 'keep'])('the option remove cannot be %s', async (remove) => {
+  const start = counting(await memoryStore(), memoryDatabase(), {
+    remove,
+    reset: expect.unreachable,
+  })
+  await expect(start).rejects.toMatchObject({
+    argument: 'options.remove',
+    message: expect.stringContaining('remove: (sql, entity) =>'),
+  })
+})
+
+test('a SQLite file that cannot roll back is refused, also if only a kill shows it', async () => {
   const store = await memoryStore()
   const database = new sqlite.Database(join(temporaryFolder(), 'tables.db'))
   const start = async () => (await counting(store, database)).close()
-  expect(await warningsOf(UNSAFE, start)).toEqual([expect.stringContaining('journal_mode = WAL')])
+  await expect(start()).rejects.toThrow(
+    'PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL',
+  )
   database.exec('PRAGMA journal_mode = OFF')
   await rejectedArgument(start, 'database')
   database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL')
-  expect(await warningsOf(UNSAFE, start)).toEqual([])
+  await start()
   database.close()
 })
 
@@ -206,7 +240,7 @@ test('the warning for a returned query says how to run it', async () => {
   const run = async () => projection.upTo(await store.append(eventsOf('a', 1)))
   expect(await warningsOf('TETRALOG_PROJECTION_FAILED', run)).toEqual([
     expect.stringMatching(
-      /apply\(\) failed .*0: The projection's reset or apply returned .*execute/,
+      /apply\(\) failed .*0: The projection's reset, apply or remove returned .*execute/,
     ),
   ])
   await expect(projection.upTo(0, { timeoutMs: 1 } as never)).rejects.toThrow(

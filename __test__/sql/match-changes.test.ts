@@ -6,8 +6,6 @@ import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { counting, countsIn, memoryDatabase } from './databases.js'
 
-const UNSAFE = 'TETRALOG_PROJECTION_UNSAFE'
-
 /** Each letter is a fact. The first deployment has applied a and b, and passed x. */
 async function deployed() {
   const [store, database] = [await memoryStore(), memoryDatabase()]
@@ -55,23 +53,23 @@ test('a rolling deployment loses no event of a new fact, and can be withdrawn', 
   expect(counts()).toEqual({ a: 2, b: 2, c: 1 })
 })
 
-test('a process continues with a warning once a narrower match has passed its events', async () => {
+test('a process stops once a narrower match has passed its events', async () => {
   const { start, append, old, counts } = await deployed()
-  const warnings = await warningsOf(UNSAFE, async () => {
+  const warnings = await warningsOf('TETRALOG_PROJECTION_STOPPED', async () => {
     const next = await start('a')
     await next.upTo(await append('ba'))
     await next.close()
     shrinkTimeouts({ stepIn: 50 })
-    await old.upTo(await append('a'))
+    await rejectedArgument(async () => old.upTo(await append('a')), 'options.name')
+    await old.close()
   })
-  expect([warnings, counts()]).toEqual([[expect.stringContaining('may lack')], { a: 3, b: 1 }])
+  expect([warnings, counts()]).toEqual([[expect.stringContaining('leaves out')], { a: 2, b: 1 }])
 })
 
-test('a change raises a warning if the store has lost the previous match', async () => {
+test('a change is refused if the store has lost the previous match', async () => {
   const { store, start, old } = await deployed()
   await old.close()
   await store.consumers.delete(old.consumer)
-  expect(await warningsOf(UNSAFE, () => start('abx'))).toEqual([
-    expect.stringContaining('may lack'),
-  ])
+  await rejectedArgument(() => start('abx'), 'options.name')
+  await start('ab')
 })

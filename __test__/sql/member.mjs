@@ -28,6 +28,7 @@ const { database, run, rows } = await open()
 const store = await Store.connect(url)
 let freezesInApply = false
 const projection = await projectInto(store, database, {
+  remove: 'never',
   name: 'applied',
   match: { fact: 'counted' },
   // No key, so that an event that is applied twice leaves two rows.

@@ -118,8 +118,10 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
       late ??= next.promise.then(() => sql.query(countSql('late')))
     }
     const projection = await counting(store, poolOf(), { apply })
-    const warnings = await warningsOf('TETRALOG_PROJECTION_UNSAFE', async () => {
-      for (const _ of [1, 2]) await projection.upTo(await store.append(eventsOf('a', 1)))
+    const warnings = await warningsOf('TETRALOG_PROJECTION_STOPPED', async () => {
+      await projection.upTo(await store.append(eventsOf('a', 1)))
+      await store.append(eventsOf('a', 1))
+      await expect(projection.stopped).rejects.toThrow('may lack that write')
     })
     await expect(late).rejects.toMatchObject({ code: 'ERR_CLOSED' })
     expect([warnings.length, await counts()]).toEqual([1, {}])

@@ -94,6 +94,7 @@ test('so does a SQL projection', async () => {
   }
   const [{ handler, started, released }, failed] = [heldHandler(), gate()]
   const projection = await projectInto(store, adapter, {
+    remove: 'never',
     name: 'orders',
     match: ORDERS,
     reset() {},

@@ -125,6 +125,7 @@ describe('a projection', () => {
     const store = await memoryStore()
     let isBroken = true
     const orders = await projectInto(store, memoryDatabase(), {
+      remove: 'never',
       name: 'orders',
       reset() {},
       apply: () => void (isBroken && expect.fail('no such column')),

@@ -13,7 +13,7 @@ export async function sql(
   pool: pg.Pool,
   adapter: SqlAdapter<{ own: true }>,
 ) {
-  const common = { name: 'orders', reset() {} }
+  const common = { name: 'orders', reset() {}, remove() {} }
   await projectInto(store, pool, {
     ...common,
     match: { entity: 'order:*', fact: 'placed' },
@@ -41,6 +41,8 @@ export async function sql(
   })
   // @ts-expect-error: the store has no such fact.
   await projectInto(store, pool, { ...common, match: { fact: 'payed' }, apply() {} })
+  // @ts-expect-error: the tables could not follow a deletion.
+  await projectInto(store, pool, { name: 'orders', reset() {}, apply() {} })
   // @ts-expect-error: a single client is no pool.
   await projectInto(store, {} as pg.Client, { ...common, apply() {} })
 }

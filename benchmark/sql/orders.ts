@@ -34,6 +34,8 @@ export const RESET = `DROP TABLE IF EXISTS orders;
 export const UPSERT = `INSERT INTO orders VALUES ($1, 1, $2, $3) ON CONFLICT (id)
   DO UPDATE SET items = orders.items + 1, total = orders.total + excluded.total, last_sku = excluded.last_sku`
 
+export const REMOVE = 'DELETE FROM orders WHERE id = $1'
+
 export const SELECT = 'SELECT id, items, total, last_sku FROM orders'
 
 export function upsertValues(entity: string, item: Item): [string, number, string] {

@@ -5,6 +5,7 @@ import { projectInto, type SqlProjection } from 'tetralog/sql'
 import {
   COMMIT_SIZE,
   type ItemAdded,
+  REMOVE,
   RESET,
   UPSERT,
   upsertValues,
@@ -23,6 +24,7 @@ export function projectIntoPostgres(
     match: { fact: 'itemAdded' },
     reset: (sql) => sql.query(RESET),
     apply: (sql, { entity, payload }) => sql.query(UPSERT, upsertValues(entity, payload)),
+    remove: (sql, entity) => sql.query(REMOVE, [entity]),
   })
 }
 

@@ -109,6 +109,7 @@ export function sqliteRebuilds(
         revision,
         match: { fact: 'itemAdded' },
         reset: (sql) => sql.exec(RESET),
+        remove: 'rebuild',
         apply: (_, { entity, payload }) => upsert.run(...upsertValues(entity, payload)),
       })
       await projection.upTo()

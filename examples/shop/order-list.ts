@@ -7,6 +7,8 @@ import type { ShopEvent } from './events.js'
 
 export type OrderList = Awaited<ReturnType<typeof openOrderList>>
 
+const idOf = (entity: string) => entity.slice('order:'.length)
+
 export async function openOrderList(store: Store<ShopEvent>, file: string) {
   // After a kill, this driver leaves its lock behind, and recovers only with a write-ahead log.
   rmSync(`${file}.lock`, { recursive: true, force: true })
@@ -16,35 +18,40 @@ export async function openOrderList(store: Store<ShopEvent>, file: string) {
   database.exec('PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON')
 
   // secure_delete misses the write-ahead log, and copies of rows that SQLite has moved.
-  const scrub = () => database.isOpen && database.exec('VACUUM; PRAGMA wal_checkpoint(TRUNCATE)')
+  let isScrubDue = false
+  function scrub() {
+    isScrubDue = false
+    if (database.isOpen) database.exec('VACUUM; PRAGMA wal_checkpoint(TRUNCATE)')
+  }
   scrub() // in case a kill has prevented the last one
 
   const projection = await projectInto(store, database, {
     name: 'orders',
     revision: 1,
-    match: { entity: ['order:*', 'customer:*'] },
+    match: { entity: 'order:*' },
     reset: (sql) =>
       sql.exec(`
         DROP TABLE IF EXISTS orders;
-        DROP TABLE IF EXISTS erased;
-        CREATE TABLE orders (id TEXT PRIMARY KEY, customer TEXT, item TEXT, quantity INT, address TEXT, status TEXT);
-        CREATE TABLE erased (customer TEXT PRIMARY KEY)`),
+        CREATE TABLE orders (id TEXT PRIMARY KEY, customer TEXT, item TEXT, quantity INT, address TEXT, status TEXT)`),
     apply: (sql, event) => {
-      const id = event.entity.slice(event.entity.indexOf(':') + 1)
+      const id = idOf(event.entity)
       if (event.fact === 'placed') {
         const { customer, item, quantity } = event.payload
-        // An order that races with an erasure can be stored after it.
-        const erased = sql.get('SELECT 1 FROM erased WHERE customer = ?', customer)
-        const address = event.erased || erased ? null : (event.payload.address ?? null)
-        const row = [id, customer, item, quantity, address, 'placed']
-        sql.run('INSERT INTO orders VALUES (?, ?, ?, ?, ?, ?)', row)
-      } else if (event.fact === 'forgotten') {
-        sql.run('INSERT OR IGNORE INTO erased VALUES (?)', id)
-        sql.run('UPDATE orders SET address = NULL WHERE customer = ?', id)
-        setImmediate(scrub) // after this transaction
+        const address = event.erased ? null : (event.payload.address ?? null)
+        // With its position as the rowid, an order keeps its place in the list when it is replayed.
+        sql.run(
+          'INSERT INTO orders (rowid, id, customer, item, quantity, address, status) VALUES (?, ?, ?, ?, ?, ?, ?)',
+          [event.position, id, customer, item, quantity, address, 'placed'],
+        )
       } else {
         sql.run('UPDATE orders SET status = ? WHERE id = ?', [event.fact, id])
       }
+    },
+    // After an erasure, each of the customer's orders is removed, and applied again without its address.
+    remove: (sql, entity) => {
+      sql.run('DELETE FROM orders WHERE id = ?', idOf(entity))
+      if (!isScrubDue) setImmediate(scrub) // after this transaction
+      isScrubDue = true
     },
   })
 

@@ -17,7 +17,12 @@ export interface TargetState {
   /** The projection's revision, or -1 before the first `reset`. */
   readonly revision: number
   readonly checkpoint: Checkpoint
+  /** Says which deletions and erasures the tables reflect, in up to 23 characters. Releases up to 0.4.0 left it empty. */
+  readonly marks: string
 }
+
+/** The part of the state that a transaction expects. */
+export type ExpectedTargetState = Pick<TargetState, 'id' | 'marks'> & Partial<TargetState>
 
 /**
  * The work of one transaction. It yields the result of each call, and is resumed with it. Only promises are awaited, so with a
@@ -50,19 +55,19 @@ export interface ProjectionTarget<Sql> {
    * or belongs to another definition.
    */
   commit(
-    expected: Partial<TargetState>,
+    expected: ExpectedTargetState,
     next: TargetState,
     work: TransactionWork<Sql>,
   ): Promise<boolean>
   /** Like `commit()`, for work that replaces the tables, whichever definition has built them. */
   reset(
-    expected: Partial<TargetState>,
+    expected: ExpectedTargetState,
     next: TargetState,
     work: TransactionWork<Sql>,
   ): Promise<boolean>
   /**
    * Hands the checkpoint from one match to another, wherever it is by now, and returns it. Returns undefined if the id, the
-   * revision or the match has changed.
+   * marks, the revision or the match has changed.
    */
   sign(state: TargetState, from: string | undefined, to: string): Promise<Checkpoint | undefined>
   /** Whether an error means that the database is down or busy, as opposed to refusing a statement. */
@@ -73,5 +78,16 @@ export interface ProjectionTarget<Sql> {
   close(): void
 }
 
+/** A mistake of the program that no rollback can undo, so that the projection has to stop. */
+export interface ProgramFault {
+  readonly error: Error
+  /** Whether the committed tables may lack a write. */
+  readonly hasLostWrite: boolean
+}
+
 /** Opens the target of the projection with this name. `match` is the digest of its filters. */
-export type OpenTarget<Sql> = (name: string, match: string) => ProjectionTarget<Sql>
+export type OpenTarget<Sql> = (
+  name: string,
+  match: string,
+  onFault: (fault: ProgramFault) => void,
+) => ProjectionTarget<Sql>

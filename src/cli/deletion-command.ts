@@ -12,7 +12,13 @@ import { counted, eventsOfEntities, type Terminal } from './terminal.js'
 type TextOption = { readonly type: 'string'; readonly help: string }
 type FlagOption = { readonly type: 'boolean'; readonly help: string }
 type DeletionOptions = typeof FILTERS &
-  typeof STORE & { archive: TextOption; undo: TextOption; yes: FlagOption; list: FlagOption }
+  typeof STORE & {
+    archive: TextOption
+    undo: TextOption
+    partial: FlagOption
+    yes: FlagOption
+    list: FlagOption
+  }
 
 /** What differs between `delete` and `redact`. */
 export interface DeletionCommand {
@@ -37,7 +43,7 @@ export async function runDeletionCommand(
   variant: DeletionCommand,
 ): Promise<undefined> {
   const { values, terminal, signal } = call
-  const { archive, list, undo, yes } = values
+  const { archive, partial, list, undo, yes } = values
   const isPreview = undo === undefined && !yes
   if (list || isPreview) terminal.stopWhenOutputCloses()
   if (list) {
@@ -55,7 +61,10 @@ export async function runDeletionCommand(
       variant.hide(store, match, { dryRun: true, signal }),
     )
     const text = `${counted(found.events, 'event', 'events')} ${phraseFor(found, variant.found)}`
-    await terminal.result(text + lostStates(found), found)
+    await terminal.result(
+      text + lostStates(found) + (found.partialTables ? ". It needs '--partial'" : ''),
+      found,
+    )
     return
   }
   await withWriter(call, false, async (store) => {
@@ -64,20 +73,32 @@ export async function runDeletionCommand(
       const text = `${counted(restored.events, 'event', 'events')} ${phraseFor(restored, variant.undone)}`
       return terminal.result(text + lostStates(restored), restored)
     }
-    const hidden = await variant.hide(store, match, { archive, signal }).catch(async (error) => {
-      // A server checks for `admin` only after the archive is written. Remove the archive, or it would block the next attempt.
-      const isRefused =
-        error instanceof TetralogError && error.code === 'ERR_FORBIDDEN' && error.needed === 'admin'
-      if (isRefused && archive !== undefined) await rm(archive, { force: true })
-      throw error
-    })
+    const hidden = await variant
+      .hide(store, match, { archive, partial, signal })
+      .catch(async (error) => {
+        // These refusals come only after the archive is written. Remove the archive, or it would block the next attempt.
+        const isRefused =
+          error instanceof TetralogError &&
+          (error.code === 'ERR_HISTORY_HIDDEN' ||
+            (error.code === 'ERR_FORBIDDEN' && error.needed === 'admin'))
+        if (isRefused && archive !== undefined) await rm(archive, { force: true })
+        throw error
+      })
     const text = `${eventsOfEntities(hidden)} ${phraseFor(hidden, variant.done)}. '--undo ${hidden.id}' undoes it`
     return terminal.result(text + lostStates(hidden), hidden)
   })
 }
 
-function lostStates({ lostStates = [], lostReadModels = [] }: Omit<Deleted, 'id'>): string {
-  const lost = [...lostStates, ...lostReadModels.map((name) => `the projection '${name}'`)]
+function lostStates({
+  lostStates = [],
+  lostReadModels = [],
+  partialTables = [],
+}: Omit<Deleted, 'id'>): string {
+  const lost = [
+    ...lostStates,
+    ...lostReadModels.map((name) => `the projection '${name}'`),
+    ...partialTables.map((name) => `rows of '${name}'`),
+  ]
   if (lost.length === 0) return ''
   return `. This loses states, because the events that they were built from have expired: ${lost.join(', ')}`
 }

@@ -19,6 +19,9 @@ import { bindVault, readBinding, replaceBinding } from '../features/encryption/b
 import * as bindingCalls from '../features/encryption/calls.js'
 import * as declarationCalls from '../features/encryption/declaration-calls.js'
 import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
+import * as tableCalls from '../features/external-projections/calls.js'
+import { readChanges } from '../features/external-projections/changes.js'
+import { notePartial } from '../features/external-projections/records.js'
 import * as foldCalls from '../features/folds/calls.js'
 import { runProjection } from '../features/folds/run-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
@@ -239,6 +242,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(consumerCalls.SKIP_PARKED, consumers.skip),
   handleOnce(consumerCalls.RESET_CONSUMER, consumers.reset),
   handleOnce(consumerCalls.DELETE_CONSUMER, consumers.remove),
+
+  handle(tableCalls.READ_CHANGES, readChanges),
+  handle(tableCalls.NOTE_PARTIAL, notePartial),
 
   handle(pullCalls.CREATE_CONSUMER, async ({ pullConsumers, cluster }, definition) => {
     await catchUpIfPossible(cluster)

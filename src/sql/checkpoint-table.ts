@@ -4,13 +4,14 @@ import { messageOf } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { randomUUID } from '../base/platform.js'
 import type {
+  ExpectedTargetState,
+  ProgramFault,
   ProjectionTarget,
   Steps,
   StoredTargetState,
   TargetState,
   TransactionWork,
 } from '../base/projection-target.js'
-import { warn } from '../base/warnings.js'
 import { NO_TRANSACTION } from './adapter.js'
 import { nextTurn } from './interceptor.js'
 import { type Location, locate, signedWith, TABLE } from './location.js'
@@ -28,7 +29,7 @@ const COLUMNS = `(
   attempt varchar(36) NOT NULL
 )`
 
-interface Values extends Partial<TargetState> {
+interface Values extends Partial<Omit<TargetState, 'marks'>> {
   /**
    * The signature of the definition, and a random id. Each transaction writes this and reads it back, to find out
    * whether its conditional update took effect. Version 0.2.0 wrote only an id, which has no colon.
@@ -43,7 +44,9 @@ interface Values extends Partial<TargetState> {
 const LIMIT_LOCK_WAITS =
   "SELECT set_config('lock_timeout', '1500ms', true) WHERE current_setting('lock_timeout')::interval NOT BETWEEN '1ms' AND '1500ms'"
 
-const randomId = (): string => randomUUID().slice(-12)
+const ID_LENGTH = 12
+
+const randomId = (): string => randomUUID().slice(-ID_LENGTH)
 
 const isMissingTable = (error: unknown): boolean =>
   [error, Object(error).cause].some(
@@ -67,22 +70,31 @@ const equations = (values: Values): string[] =>
     ([column, value]) => `${column} = ${literal(value, `${TABLE}.${column}`)}`,
   )
 
+/** The marks follow the id in its column, so that one condition covers both. A longer id than ours gives way to them. */
+function columnsOf({ id, marks, ...rest }: ExpectedTargetState): Values {
+  return { ...rest, id: marks === '' ? id : `${id.slice(0, ID_LENGTH)}:${marks}` }
+}
+
 export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   readonly isOutage = isOutage
   readonly #name: string
   readonly #match: string
   readonly #driver: SqlDriver<Sql>
   readonly #program: Program<Sql>
-  readonly #warnings = new Set<string>()
   /** Set by the first `read()`. */
   #location!: Location
   #isChecked = false
 
-  constructor(name: string, match: string, openDriver: () => SqlDriver<Sql>) {
+  constructor(
+    name: string,
+    match: string,
+    openDriver: () => SqlDriver<Sql>,
+    onFault: (fault: ProgramFault) => void,
+  ) {
     this.#name = literal(name, 'options.name')
     this.#match = match
     this.#driver = openDriver()
-    this.#program = new Program(this.#name, this.#driver, (problem) => this.#warnOnce(problem))
+    this.#program = new Program(this.#name, this.#driver, onFault)
   }
 
   get isClosed(): boolean {
@@ -90,6 +102,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   }
 
   close(): void {
+    this.#program.close()
     this.#driver.close()
   }
 
@@ -102,7 +115,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     })
     if (!this.#isChecked) {
       if (this.#driver.kind === 'adapter') await this.#proveRollback()
-      this.#driver.checkJournal?.((problem) => this.#warnOnce(problem))
+      this.#driver.checkJournal?.()
       this.#isChecked = true
     }
     const state = found ?? (await this.#createAndRead(this.#insert(this.#name), true))
@@ -114,7 +127,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   }
 
   commit(
-    expected: Partial<TargetState>,
+    expected: ExpectedTargetState,
     next: TargetState,
     work: TransactionWork<Sql>,
   ): Promise<boolean> {
@@ -122,7 +135,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   }
 
   reset(
-    expected: Partial<TargetState>,
+    expected: ExpectedTargetState,
     next: TargetState,
     work: TransactionWork<Sql>,
   ): Promise<boolean> {
@@ -130,13 +143,16 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   }
 
   async sign(
-    { id, revision }: TargetState,
+    { id, marks, revision }: TargetState,
     from: string | undefined,
     to: string,
   ): Promise<string | undefined> {
     const { schema } = this.#location
     const attempt = `${schema}:${to}:${randomId()}`
-    const conditions = [...equations({ id, revision }), signedWith(`${schema}:${from ?? to}:`)]
+    const conditions = [
+      ...equations(columnsOf({ id, marks, revision })),
+      signedWith(`${schema}:${from ?? to}:`),
+    ]
     const row = await this.#driver.run('write', (sql) => this.#update(sql, { attempt }, conditions))
     return row?.attempt === attempt ? String(row.checkpoint) : undefined
   }
@@ -147,7 +163,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
 
   *#transaction(
     sql: Sql,
-    expected: Partial<TargetState>,
+    expected: ExpectedTargetState,
     next: TargetState,
     work: TransactionWork<Sql>,
     isReset: boolean,
@@ -156,8 +172,11 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     // This locks the row. A competing process waits here, and then finds that the checkpoint is not the one it expects.
     // A migration script in `reset` may commit and then fail. Revision -1 ensures that the tables are then reset again.
     const before = yield* isReset
-      ? this.#update(sql, { attempt, revision: -1 }, equations(expected))
-      : this.#update(sql, { attempt }, [...equations(expected), signedWith(this.#signature)])
+      ? this.#update(sql, { attempt, revision: -1 }, equations(columnsOf(expected)))
+      : this.#update(sql, { attempt }, [
+          ...equations(columnsOf(expected)),
+          signedWith(this.#signature),
+        ])
     if (before?.attempt !== attempt) return false
     if (isReset && this.#location.isPostgres) yield this.#driver.query(sql, LIMIT_LOCK_WAITS)
     const isIntact = () => this.#isIntact(sql, attempt)
@@ -183,7 +202,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   /** If `apply` caught a statement's error, PostgreSQL rejects this. A COMMIT would roll back but report success. */
   *#save(sql: Sql, next: TargetState, attempt: string): Steps<Row> {
     try {
-      const row = yield* this.#update(sql, next, equations({ attempt }))
+      const row = yield* this.#update(sql, columnsOf(next), equations({ attempt }))
       if (row?.attempt === attempt && row.checkpoint === next.checkpoint) return row
     } catch (error) {
       if (!isMissingTable(error)) throw error
@@ -219,8 +238,9 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     if (row === undefined) return undefined
     const { id, store, revision, checkpoint, attempt } = row as Required<Values>
     const [, schema, match] = /^(\w+):(\w+):/.exec(attempt) ?? []
+    const [, own = id, marks = ''] = /^(.{0,12}):([\w.]+)$/.exec(id) ?? []
     return {
-      state: { id, store, revision: Number(revision), checkpoint },
+      state: { id: own, marks, store, revision: Number(revision), checkpoint },
       match,
       hasOtherSchema: match !== undefined && schema !== this.#location.schema,
     }
@@ -247,12 +267,6 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     // The role may lack the permission to delete, and the row does no harm.
     await write(driver, `DELETE ${row}`).catch(() => {})
     throw invalidArgument('database.transaction', NO_TRANSACTION)
-  }
-
-  #warnOnce(problem: string): void {
-    if (this.#warnings.has(problem)) return
-    this.#warnings.add(problem)
-    warn('TETRALOG_PROJECTION_UNSAFE', `The projection ${this.#name} ${problem}`)
   }
 
   /**

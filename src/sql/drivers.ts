@@ -160,7 +160,7 @@ function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
       counter ??= prepare('SELECT total_changes() AS count')
       return Number((counter.all()[0] as Row).count)
     },
-    checkJournal(warn) {
+    checkJournal() {
       const mode = all('PRAGMA journal_mode')[0]?.journal_mode
       if (mode === 'off')
         throw invalidArgument('database', 'cannot roll back with journal_mode = OFF: use WAL')
@@ -168,8 +168,9 @@ function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
       // Only node-sqlite3-wasm has `all()`. It ignores the rollback journal that a kill leaves.
       const isWasm = 'all' in database
       if (isWasm || mode === 'memory')
-        warn(
-          `uses a SQLite file in which a kill can leave half a transaction. Run ${isWasm ? 'PRAGMA locking_mode = EXCLUSIVE; ' : ''}PRAGMA journal_mode = WAL first.`,
+        throw invalidArgument(
+          'database',
+          `is a SQLite file in which a kill can leave half a transaction: first call exec('${isWasm ? 'PRAGMA locking_mode = EXCLUSIVE; ' : ''}PRAGMA journal_mode = WAL')`,
         )
     },
     run: (access, steps) =>

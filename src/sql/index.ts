@@ -56,14 +56,14 @@ type EventsIn<Events extends EventType, Match> =
  *   because the projection keeps its lease there.
  * @param database A `pg.Pool`; a database from better-sqlite3, `node:sqlite` or node-sqlite3-wasm; or a
  *   {@link SqlAdapter}.
- * @param options The projection's name, its functions `reset` and `apply`, and the other {@link SqlProjectionOptions}.
+ * @param options The projection's name, its functions `reset`, `apply` and `remove`, and the other {@link SqlProjectionOptions}.
  *   The name may have up to 200 letters, digits and any of `_ - . : /`.
  * @returns The projection, once `reset` has run for this revision. If the database is down, the call waits for it,
  *   unless you abort `signal`.
  * @throws {TetralogError} ERR_SUPERSEDED if the tables have a higher revision. ERR_CHECKPOINT_DIVERGED if they were
  *   built from a different log. ERR_HISTORY_HIDDEN if a rebuild needs expired events, unless `partial` is set.
  *   ERR_READ_ONLY for a read-only store. ERR_FORBIDDEN for a read-only or limited token. ERR_INVALID_ARGUMENT for an
- *   invalid argument, an adapter that does not roll back, or a conflicting definition with the same name and revision.
+ *   invalid argument, a database or adapter that cannot roll back, or a conflicting definition with the same name and revision.
  * @throws The original error if `reset` throws, or if the database rejects the password or a statement at the start.
  *
  * @example
@@ -77,6 +77,7 @@ type EventsIn<Events extends EventType, Match> =
  *   match: { fact: 'placed' },
  *   reset: (sql) => sql.exec('DROP TABLE IF EXISTS orders; CREATE TABLE orders (id text)'),
  *   apply: (sql, event) => sql.run('INSERT INTO orders VALUES (?)', [event.entity]),
+ *   remove: (sql, entity) => sql.run('DELETE FROM orders WHERE id = ?', [entity]),
  * })
  *
  * const receipt = await store.append({ entity: 'order:1', fact: 'placed' })
@@ -103,7 +104,7 @@ export async function projectInto<
   if (typeof start !== 'function')
     throw invalidArgument('store', `must be a Store of this package, not ${describe(store)}`)
   const openDriver = driverFor(database)
-  const openTarget: OpenTarget<unknown> = (name, match) =>
-    new CheckpointTable(name, match, openDriver)
+  const openTarget: OpenTarget<unknown> = (name, match, onFault) =>
+    new CheckpointTable(name, match, openDriver, onFault)
   return await start.call(store, openTarget, options)
 }

@@ -2,6 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { coded } from '../base/errors.js'
 import { setImmediate } from '../base/platform.js'
+import type { ProgramFault } from '../base/projection-target.js'
 import { isThenable } from '../base/thenable.js'
 import {
   type DriverMethod,
@@ -14,11 +15,11 @@ import type { SqlDriver } from './steps.js'
 import { misuse, TransactionControl } from './transaction-control.js'
 
 const LATE =
-  'refused a statement that came after its transaction had ended, so the tables may lack that write. Await everything that reset and apply start, and raise the revision to rebuild the tables.'
+  'ran a statement after its transaction had ended, so the tables may lack that write. Await everything that they start, and raise the revision to rebuild the tables'
 const UNSENT =
-  'has a reset or apply that built a write and did not run it. Await the query, in Kysely after calling its execute(), and raise the revision to rebuild the tables.'
+  'built a write and did not run it: await the query, in Kysely after calling its execute()'
 const FOREIGN =
-  'shares its SQLite connection with code that wrote while reset or apply was waiting. A rollback would undo that write. Run their statements on the argument sql, and give the rest of the program another connection.'
+  'was waiting while other code wrote through the same SQLite connection, and a rollback would undo such a write. Run their statements on the argument sql, and either make them synchronous or give the projection a connection of its own'
 
 /**
  * Counting a connection's changes costs about as much as a write. An async function that never waits for I/O lets in only
@@ -45,13 +46,21 @@ export interface TransactionInfo {
   readonly isIntact: () => Promise<boolean>
 }
 
+/** The projection whose functions an interceptor calls. */
+export interface InterceptorOwner {
+  readonly isClosed: boolean
+  onFault(fault: ProgramFault): void
+}
+
 /** The time for which the program's functions may use the connection. */
 interface Scope extends TransactionInfo {
+  readonly owner: InterceptorOwner
   readonly control: TransactionControl
   /** Whether its calls are recognised by their async context. */
   readonly hasContext: boolean
   /** Fails the transaction, even if the program catches it. */
   refusal?: unknown
+  hasFailed?: boolean
   waits: number
   /** The last statement that was queued. */
   last?: Promise<unknown>
@@ -72,7 +81,8 @@ export class Interceptor<Sql> implements Gate {
   readonly #connection: Sql
   readonly #sql: Sql
   #driver!: SqlDriver<Sql>
-  #warn!: (problem: string) => void
+  /** The projections that share the connection. */
+  readonly #owners = new Set<InterceptorOwner>()
   readonly #pending = new Set<Promise<unknown>>()
   readonly #context = new AsyncLocalStorage<Scope>()
   #scope: Scope | undefined
@@ -94,7 +104,7 @@ export class Interceptor<Sql> implements Gate {
     connection: Sql,
     transaction: TransactionInfo,
     driver: SqlDriver<Sql>,
-    warn: (problem: string) => void,
+    owner: InterceptorOwner,
   ): Interceptor<Sql> {
     // The callbacks and streams of pg lose their async context, so only a new interceptor can shut out its leftovers.
     const isPostgres = isPostgresClient(connection)
@@ -108,9 +118,11 @@ export class Interceptor<Sql> implements Gate {
       interceptors.set(Object(connection), interceptor)
     }
     interceptor.#driver = driver
-    interceptor.#warn = warn
+    for (const other of interceptor.#owners) if (other.isClosed) interceptor.#owners.delete(other)
+    interceptor.#owners.add(owner)
     interceptor.#scope = {
       ...transaction,
+      owner,
       control: new TransactionControl(transaction.isReset),
       hasContext: interceptor.#hasWaited || isPostgres,
       waits: 0,
@@ -125,23 +137,27 @@ export class Interceptor<Sql> implements Gate {
     return scope.hasContext ? this.#context.run(scope, () => this.#call(work)) : this.#call(work)
   }
 
+  /** Call this after the program's last function, because one may build a write that a later one runs. */
+  refuseUnsent(): void {
+    if (this.unsent.size > 0) throw misuse(UNSENT)
+  }
+
   /** Refuses all further statements. Returns a promise if some are still running. */
   close(hasFailed: boolean): Promise<unknown> | undefined {
     if (this.#scope === undefined) return undefined
     // Before Node.js 24, an enabled storage slows down every promise.
     if (this.#scope.hasContext) this.#context.disable()
+    this.#scope.hasFailed = hasFailed
     this.#scope = undefined
     this.#hasFailed = hasFailed
     this.#hasLeftovers ||= hasFailed
-    if (!hasFailed && this.unsent.size > 0) this.#warn(UNSENT)
     return this.#pending.size > 0 ? Promise.allSettled(this.#pending) : undefined
   }
 
   admit(statement?: unknown): unknown {
     const scope = this.#scope
     if (scope === undefined || (scope.hasContext && !this.#isCalledFrom(scope))) {
-      // After a failure the events are applied again, so nothing is lost.
-      if (!this.#hasFailed) this.#warn(LATE)
+      this.#reportLate()
       const message =
         "The projection's transaction has ended, so its sql runs no more statements. Await everything that reset and apply start."
       throw coded('ERR_CLOSED', message, {})
@@ -182,6 +198,15 @@ export class Interceptor<Sql> implements Gate {
     } finally {
       if (wasWatching) this.#changes = this.#driver.changes?.()
     }
+  }
+
+  /** Without an async context, the statement may be that of any projection on this connection. */
+  #reportLate(): void {
+    const caller = this.#context.getStore()
+    // After a failure the events are applied again, so nothing is lost.
+    if (caller?.hasFailed ?? this.#hasFailed) return
+    for (const owner of caller ? [caller.owner] : this.#owners)
+      owner.onFault({ error: misuse(LATE), hasLostWrite: true })
   }
 
   /** A statement that is queued in the builder would commit on its own if the one before it ended the transaction. */
@@ -249,7 +274,9 @@ export class Interceptor<Sql> implements Gate {
     const before = this.#changes
     if (before === undefined) return false
     this.#changes = undefined
-    if (this.#driver.changes?.() !== before) this.#warn(FOREIGN)
+    // The transaction goes on, because failing it would undo the other write.
+    if (this.#driver.changes?.() !== before)
+      this.#scope?.owner.onFault({ error: misuse(FOREIGN), hasLostWrite: false })
     return true
   }
 }

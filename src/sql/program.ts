@@ -1,27 +1,37 @@
 // Runs the program's part of each transaction, under an interceptor.
-import type { Steps, Transaction, TransactionWork } from '../base/projection-target.js'
-import { Interceptor, type TransactionInfo } from './interceptor.js'
+import type {
+  ProgramFault,
+  Steps,
+  Transaction,
+  TransactionWork,
+} from '../base/projection-target.js'
+import { Interceptor, type InterceptorOwner, type TransactionInfo } from './interceptor.js'
 import { LongWait } from './long-wait.js'
 import type { SqlDriver } from './steps.js'
 
 const SAVEPOINT = 'SAVEPOINT tetralog_event'
 
-export class Program<Sql> {
+export class Program<Sql> implements InterceptorOwner {
+  readonly onFault: (fault: ProgramFault) => void
+  isClosed = false
   readonly #driver: SqlDriver<Sql>
-  readonly #warn: (problem: string) => void
   readonly #longWait: LongWait
 
-  constructor(name: string, driver: SqlDriver<Sql>, warn: (problem: string) => void) {
+  constructor(name: string, driver: SqlDriver<Sql>, onFault: (fault: ProgramFault) => void) {
     this.#driver = driver
-    this.#warn = warn
+    this.onFault = onFault
     this.#longWait = new LongWait(name)
+  }
+
+  close(): void {
+    this.isClosed = true
   }
 
   /** Once this has ended, none of the program's statements is running, and no other can start. */
   *run(connection: Sql, transaction: TransactionInfo, work: TransactionWork<Sql>): Steps {
     const query = (text: string): unknown => this.#driver.query(connection, text)
     const open = (): Interceptor<Sql> =>
-      Interceptor.open(connection, transaction, this.#driver, this.#warn)
+      Interceptor.open(connection, transaction, this.#driver, this)
     let interceptor = open()
     const calls: Transaction<Sql> = {
       call: (one) => {
@@ -48,6 +58,7 @@ export class Program<Sql> {
     let hasFailed = true
     try {
       yield* work(calls)
+      interceptor.refuseUnsent()
       hasFailed = false
     } finally {
       this.#longWait.end()

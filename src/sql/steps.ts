@@ -15,8 +15,8 @@ export interface SqlDriver<Sql> {
   hasEnded?(sql: Sql): boolean
   /** In a transaction, counts the rows that were changed through a connection which the program may share. */
   changes?(): number
-  /** Throws if the database cannot roll back, and warns if it cannot do so after a kill. */
-  checkJournal?(warn: (problem: string) => void): void
+  /** Throws if the database cannot roll back, or cannot do so after a kill. */
+  checkJournal?(): void
   isClosed(): boolean
   close(): void
 }

@@ -13,7 +13,7 @@ const SAVEPOINT = 'SAVEPOINT tetralog_nested'
 const DRIZZLE_KIND = Symbol.for('drizzle:entityKind')
 
 export const misuse = (problem: string): Error =>
-  coded('ERR_INVALID_ARGUMENT', `The projection's reset or apply ${problem}.`, {
+  coded('ERR_INVALID_ARGUMENT', `The projection's reset, apply or remove ${problem}.`, {
     argument: 'options',
     suggestion: undefined,
   })

@@ -22,6 +22,11 @@ export interface DeleteOptions {
    * disk before the events are hidden, and is kept if the deletion fails.
    */
   readonly archive?: string | URL | undefined
+  /**
+   * Goes ahead although a SQL projection then has to replay an entity without its expired events. Without this option,
+   * such a call rejects with `ERR_HISTORY_HIDDEN`, because the rows may be the only record of those events.
+   */
+  readonly partial?: boolean | undefined
   /** Reports what would be hidden and which states would be lost, and changes nothing. */
   readonly dryRun?: boolean | undefined
   /**
@@ -68,10 +73,15 @@ export interface Deleted {
    * The projections that lost their state in the same way, by the names of their folds. Present only if there are any.
    */
   readonly lostReadModels?: readonly string[]
+  /**
+   * The SQL projections whose replay lacks expired events, by their names in `store.consumers`. If a dry run lists any,
+   * the call needs `partial: true`. Present only if there are any.
+   */
+  readonly partialTables?: readonly string[]
 }
 
 /** A tombstone: the record of a deletion, a redaction, or one run of a retention rule. */
-export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels'> {
+export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels' | 'partialTables'> {
   /** What created the tombstone. */
   readonly kind: 'delete' | 'redact' | 'retention'
   /** When it was created. */

@@ -155,6 +155,7 @@ export interface ErasureReason {
    * - `'bucket'`: the bucket of the store or the vault still has purged data.
    * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
    * - `'deadLetters'`: a dead letter keeps the events in `append` from a consumer.
+   * - `'tables'`: the tables of a SQL projection have not followed this erasure, or an earlier deletion or erasure.
    * - `'unknownSubject'`: a subject never had a key or an event, so it may be mistyped.
    * - `'unrecorded'`: the store is read-only, so it would accept an older vault that still has the keys.
    * - `'undeclared'`: no fact is declared as personal, so there was nothing to check against.
@@ -171,6 +172,7 @@ export interface ErasureReason {
     | 'bucket'
     | 'errorMessages'
     | 'deadLetters'
+    | 'tables'
     | 'unknownSubject'
     | 'unrecorded'
     | 'undeclared'

@@ -18,6 +18,8 @@
  * - `PROJECTION_STOPPED`: a projection has ended with an error, or events are waiting for a SQL projection that no
  *   process runs.
  * - `PROJECTION_FAILING`: a SQL projection is retrying, or has waited long for its database.
+ * - `PROJECTION_OUTDATED`: the tables of a SQL projection differ from the log, as after a deletion that they could not
+ *   follow.
  * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
  * - `UNKNOWN`: this process cannot check some part of the store.
  */
@@ -35,6 +37,7 @@ export type ProblemCode =
   | 'DEAD_LETTERS'
   | 'PROJECTION_STOPPED'
   | 'PROJECTION_FAILING'
+  | 'PROJECTION_OUTDATED'
   | 'TASK_FAILING'
   | 'UNKNOWN'
 

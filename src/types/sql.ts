@@ -36,6 +36,14 @@ export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
    */
   readonly apply: (sql: Sql, event: Event) => unknown
   /**
+   * Removes all rows of an entity. After a deletion, redaction, undeletion or erasure, the projection calls it, and then
+   * `apply` for the entity's remaining events, in one transaction. The entity may have no rows.
+   *
+   * Tables that mix entities, such as sums, cannot do that. Pass `'rebuild'` to rebuild them instead, or `'never'` to
+   * leave them as they are, in which case `problems()` lists them until you raise `revision`.
+   */
+  readonly remove: ((sql: Sql, entity: string) => unknown) | 'rebuild' | 'never'
+  /**
    * Builds the tables from the remaining events if others have expired. Without this option, the projection stops with
    * `ERR_HISTORY_HIDDEN`. Default: `false`.
    */
@@ -71,14 +79,24 @@ export interface SqlProjection extends AsyncDisposable {
   /** Whether it is active, and had applied every stored event when it last checked the log. */
   readonly live: boolean
   /**
-   * Waits until the tables contain every matching event up to a position. It also works on a standby, and keeps waiting
-   * through retries and outages. Do not await it in `apply`.
+   * Waits until the tables contain every matching event up to a position, and reflect the deletions and erasures so
+   * far. It also works on a standby, and keeps waiting through retries and outages. Do not await it in `apply`.
    *
    * @param target A receipt, the result of a command, or a position. Default: the head at the time of the call.
    * @param options A `signal` that ends the wait. Without a target, they can be the first argument.
    * @throws {TetralogError} `ERR_POSITION_AHEAD` if the position is beyond the head.
    */
   upTo(target?: UpToTarget | Required<UpToOptions>, options?: UpToOptions): Promise<void>
+  /**
+   * Removes an entity's rows and applies its events again, in one transaction, for example after you have corrected
+   * `apply`. It also works on a standby. Do not await it in `apply`.
+   *
+   * @param options With `partial: true`, the entity is replayed even if some of its events have expired.
+   * @throws {TetralogError} `ERR_HISTORY_HIDDEN` if events of the entity have expired, or `ERR_INVALID_ARGUMENT` if
+   *   `remove` is not a function.
+   * @throws The original error if `remove` or `apply` throws. The rows then stay as they were.
+   */
+  replay(entity: string, options?: { readonly partial?: boolean | undefined }): Promise<void>
   /**
    * Resolves when the projection is closed, or rejects with the error that stopped it. Such an error also raises the
    * warning `TETRALOG_PROJECTION_STOPPED`.

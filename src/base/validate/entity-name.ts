@@ -15,6 +15,7 @@ const ADVICE = {
     `use store.query({ entity: ${quoted} }).backwards().first() for all entities with this prefix`,
   version: entities,
   snapshots: entities,
+  replay: entities,
   verify: () => 'leave it out to verify all',
   expect: (quoted: string) =>
     `use { unless: { match: { entity: ${quoted} } } } if no entity may have this prefix`,

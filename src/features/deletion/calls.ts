@@ -1,4 +1,5 @@
 // Declares the writer calls for deletions, retention rules and compaction.
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { CheckedRule } from '../../log/state/rule-records.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
 import type { Compacted, Deleted, Progress } from '../../types/index.js'
@@ -7,6 +8,12 @@ import type { Compacted, Deleted, Progress } from '../../types/index.js'
 export interface Removal {
   /** The packed read that selects the events to remove. */
   readonly spec: Uint8Array
+  /** What `spec` selects, from which the writer finds the entities that SQL projections must replay. */
+  readonly selection?: {
+    readonly filters: readonly CheckedFilter[]
+    readonly window: { readonly from?: number; readonly asOf?: number }
+  }
+  readonly partial?: boolean
   /** The members to redact. Null for a deletion. */
   readonly members: string[] | null
   /** The tags to redact, or true for all. */

@@ -22,7 +22,7 @@ import {
 } from '../../base/validate/options.js'
 import { matchFilters } from '../../log/append/conditions.js'
 import type { Slot } from '../../log/call-order.js'
-import { uuidBytes } from '../../log/codec/uuid.js'
+import { readUuid, uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { refusePlaintext } from '../../log/personal/append/admission.js'
 import { refuseIfEventsMissed } from '../../log/personal/read/encrypted-fields.js'
@@ -33,18 +33,21 @@ import { refuseRoundedNumbers } from '../../log/read/json-match.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
+import { planRemoval, replayRefused, withNotes } from '../external-projections/deletion-notes.js'
+import { listTables, type TablesRecord } from '../external-projections/records.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
 import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
 import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
 import type { DeletionContext } from './context.js'
+import { deletionReading } from './deletions.js'
 import { reportLosses } from './loss-warning.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, withLostStates } from './lost-states.js'
 import { warnOfMissedMembers } from './missed-members.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 
-const KEYS = ['expect', 'upTo', 'append', 'archive', 'dryRun', 'signal'] as const
+const KEYS = ['expect', 'upTo', 'append', 'archive', 'partial', 'dryRun', 'signal'] as const
 
 /** Hides the events of an entity, or those that match filters. */
 export async function deleteEvents(
@@ -106,6 +109,7 @@ async function hide(
     fields.archive === undefined ? undefined : directoryOf(fields.archive, 'options.archive')
   const expect = optionalInteger(fields.expect, 'options.expect')
   const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
+  const partial = boolean(fields.partial ?? false, 'options.partial')
   const signal = optionalSignal(fields.signal)
   const entity =
     typeof subject === 'string'
@@ -154,12 +158,20 @@ async function hide(
       await warnOfMissedMembers(session, filters, parts.members, { ...window, signal }).catch(
         () => {},
       )
+    const selected = entity === undefined ? (resolved ?? (await resolve(asOf))) : filters
     const spec =
       entity === undefined
-        ? querySpec(resolved ?? (await resolve(asOf)), window, undefined)
+        ? querySpec(selected, window, undefined)
         : streamSpec(entity, window, undefined)
     const id = uuidBytes(randomUUID())
-    const removal = { spec: new Uint8Array(spec), ...parts, append: dryRun ? null : append, id }
+    const removal = {
+      spec: new Uint8Array(spec),
+      selection: { filters: selected, window },
+      partial,
+      ...parts,
+      append: dryRun ? null : append,
+      id,
+    }
     session.refuseIfClosed()
     const deleted = await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
     reportLosses(context, deleted, dryRun)
@@ -197,31 +209,46 @@ export async function deleteHere(
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
   const { addon, wakeUps } = context.session
-  const { spec, members, tags = [], append, id } = removal
+  const { spec, selection, partial = false, members, tags = [], append, id } = removal
   const redaction = members && { members, tags: tags === true ? [] : tags, allTags: tags === true }
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
   const { history } = context.queue.declarations
   if (stored === null && !dryRun) refusePlaintext(append, history, addon)
-  let read = addon.read(spec)
-  const stop = () => read.cancel()
+  let read: ReturnType<typeof addon.read> | undefined
+  const newRead = () => {
+    signal?.throwIfAborted()
+    read = addon.read(spec)
+    return read
+  }
+  const stop = () => read?.cancel()
   onAbort(signal, stop)
   try {
     const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+    const wouldChange = (queries: Uint8Array[]) => addon.wouldChange(newRead(), redaction, queries)
+    const remove = (tokens: Effect['fencingTokens']) =>
+      addon.delete(newRead(), redaction, append, id, tokens).finally(() => wakeUps.notify(false))
+    let partialTables: readonly string[] = []
+    const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
+      if (selection === undefined || records.size === 0) return new Map()
+      const planned = await planRemoval(context, records, {
+        filters: selection.filters,
+        window: { ...selection.window, signal },
+        ...{ isRedaction: redaction !== null, partial, wouldChange },
+      })
+      partialTables = planned.partialTables
+      if (partialTables.length > 0 && !partial && !dryRun) throw replayRefused(partialTables)
+      return planned.notes
+    }
+    if (dryRun) await plan(await listTables(context.state))
     const resultJson =
       stored ??
       (await recordingAuthor(context, removal, fencingTokens, () =>
-        addon
-          .delete(read, redaction, append, id, fencingTokens)
-          .finally(() => wakeUps.notify(false)),
+        dryRun ? remove(fencingTokens) : withNotes(context, fencingTokens, plan, remove),
       ))
-    const wouldChange = (queries: Uint8Array[]) => {
-      signal?.throwIfAborted()
-      read = addon.read(spec)
-      return addon.wouldChange(read, redaction, queries)
-    }
-    return await resultOf(context, resultJson, atRisk, dryRun ? wouldChange : undefined)
+    const deleted = await resultOf(context, resultJson, atRisk, dryRun ? wouldChange : undefined)
+    return partialTables.length === 0 ? deleted : { ...deleted, partialTables }
   } finally {
     offAbort(signal, stop)
     if (history !== context.queue.declarations.history) addon.noteUnverified()
@@ -255,8 +282,18 @@ export async function undeleteHere(
 ): Promise<Deleted> {
   const { addon } = context.session
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+  const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
+    const uuid = readUuid(id, 0)
+    for await (const { id, firstPosition = 0, lastPosition = 0 } of deletionReading(context)) {
+      if (id !== uuid) continue
+      const note = { entities: [], restored: [firstPosition, lastPosition] } as const
+      return new Map([...records.keys()].map((name) => [name, note]))
+    }
+    return new Map()
+  }
   const resultJson =
-    (isRepeated && (await addon.decision(id, true))) || (await addon.undelete(id, fencingTokens))
+    (isRepeated && (await addon.decision(id, true))) ||
+    (await withNotes(context, fencingTokens, plan, (tokens) => addon.undelete(id, tokens)))
   return resultOf(context, resultJson, atRisk)
 }
 

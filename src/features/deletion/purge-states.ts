@@ -24,6 +24,7 @@ import {
 } from '../../log/state/saved-states.js'
 import type { UnreadableState } from '../../types/index.js'
 import { eraseFilterTerms, passDeletedEvents } from '../consumers/compaction.js'
+import { removePassedNotes } from '../external-projections/outdated.js'
 import { finishSaves } from '../folds/saving.js'
 import { MAX_IDLE_MS } from '../folds/state-records.js'
 import { newestExpired } from '../snapshots/expired.js'
@@ -46,7 +47,11 @@ export async function purgeStates(
   if (info.readOnly) return { deletionEpoch, unreadable: [] }
   await state.beginPurge(deletionEpoch)
   if (deletionEpoch > 0 || hasExpired)
-    await Promise.all([passDeletedEvents(context), finishSaves(context)])
+    await Promise.all([
+      passDeletedEvents(context),
+      finishSaves(context),
+      removePassedNotes(context, deletionEpoch),
+    ])
   await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
   await projections.removeExcess()
   const { unreadable } = await removeOutdatedStates(context, false, signal)

@@ -64,7 +64,7 @@ export async function erase(
     await removeErasedSnapshots(store, subjects).catch(() => {})
     return {
       keys,
-      ...(await proveErasure(store, cache.gate, { subjects: listed, unknown, receipt })),
+      ...(await proveErasure(store, cache.gate, { subjects: listed, unknown, position, receipt })),
       ...(receipt && { receipt }),
       ...(lostStates.length > 0 && { lostStates }),
     }

@@ -8,6 +8,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
 import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
 import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
+import { tablesWithSubjects } from '../external-projections/outdated.js'
 import type { VaultGate } from './gate.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
 
@@ -19,6 +20,8 @@ export interface Erasure {
   readonly subjects: readonly string[]
   /** The subjects for which the vault had neither a key nor an earlier erasure. */
   readonly unknown: ReadonlySet<string>
+  /** The position in the vault of the last of their erasures. */
+  readonly position: number
   readonly receipt: Receipt | undefined
 }
 
@@ -26,7 +29,7 @@ export interface Erasure {
 export async function proveErasure(
   store: StoreContext,
   gate: VaultGate,
-  { subjects, unknown, receipt }: Erasure,
+  { subjects, unknown, position, receipt }: Erasure,
 ): Promise<Omit<Erased, 'keys'>> {
   const reasons = new Reasons()
   const search = new ReadableSearch(store, subjects)
@@ -50,6 +53,12 @@ export async function proveErasure(
     await reasons.check('the dead letters of consumers', () =>
       addConsumers(reasons, store, subjects, receipt),
     )
+  if (!store.isLimited)
+    await reasons.check('the tables of SQL projections', async () => {
+      const names = (await tablesWithSubjects(store, subjects, position)).map((one) => `'${one}'`)
+      const message = `The tables of SQL projections may still have the data: ${listOf(names)}. Do what problems() says for each, wait for its upTo(), and call erase() again.`
+      if (names.length > 0) reasons.add('tables', message)
+    })
   const { count, listed } = search.readable
   return {
     complete: reasons.all.length === 0,

@@ -12,7 +12,7 @@ import {
 } from '../../log/personal/codec/envelope.js'
 import { ERASED } from '../../log/personal/codec/vault-facts.js'
 import { LogQuery } from '../../log/read/query.js'
-import { newestPosition } from '../../log/read/session.js'
+import { newestPosition, type Session } from '../../log/read/session.js'
 import { Follower } from '../../log/subscribe/follower.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import { ErrorKeys } from './error-keys.js'
@@ -28,6 +28,10 @@ const IDLE_EVENTS = 1 << 20
 const RETRY_MS = 500
 
 type ReadableVault = Pick<Vault, 'newest' | 'unwrap'>
+
+/** Returns the reading side of a store's vault, if this process has the keys. */
+export const vaultSessionOf = ({ keys }: Session): Session | undefined =>
+  keys instanceof KeyCache ? keys.gate.store.session : undefined
 
 export class KeyCache implements DataKeys {
   readonly gate: VaultGate

@@ -25,6 +25,7 @@ export function diverged(name: string, saved: TargetState, store: string): Tetra
 const DIFFERENCES = {
   unrelated: 'a match that has nothing in common with this one',
   narrower: 'another match, which leaves out earlier events that this one selects',
+  unknown: 'another match, whose filters the store no longer has',
   schema: 'another schema at the start of its search_path',
   functions: 'another reset or apply, which is running in this process',
 }
@@ -39,6 +40,11 @@ export function nameTaken(name: string, difference: keyof typeof DIFFERENCES): E
 export function eventsExpired(name: string): TetralogError {
   const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to continue without them.`
   return coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 })
+}
+
+export function entityExpired(name: string, entity: string): TetralogError {
+  const message = `Events of '${entity}' have expired, and its rows in the tables of '${name}' may be their only record. Pass { partial: true } to replay it without them.`
+  return coded('ERR_HISTORY_HIDDEN', message, { entity, version: -1 })
 }
 
 export function databaseClosed(name: string): TetralogError {

@@ -44,15 +44,17 @@ export class ProjectionFailures {
   }
 
   /** Records a failure, and returns the backoff. It calls `onRetry`, or else warns once per series of failures. */
-  async add({ error, event, from, isOutage, tracked }: TargetFailure): Promise<number> {
+  async add({ error, event, from, isOutage, isRemoval, tracked }: TargetFailure): Promise<number> {
     const { name, onRetry } = this.#definition
     const attempt = ++this.count
     const what =
       from === undefined
         ? 'The database failed'
-        : event === undefined
-          ? `The database rejected the transaction for the events from position ${from}`
-          : `apply() failed for the event at position ${event.position}`
+        : isRemoval
+          ? 'remove() failed'
+          : event === undefined
+            ? `The database rejected the transaction for the events from position ${from}`
+            : `apply() failed for the event at position ${event.position}`
     const reason = reasonOf(error).slice(0, MAX_MESSAGE_LENGTH)
     const keys = this.#keys
     const isEncrypted = keys !== undefined && (event !== undefined || !isOutage)

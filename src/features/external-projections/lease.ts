@@ -1,7 +1,7 @@
 // Lets a projection into another database use the ownership and the status of a consumer, without running one.
 //
-// Correctness depends on neither. The lease only keeps several processes from doing the same work, and the consumer's
-// record only informs operators, so losing either does no harm.
+// The lease only keeps several processes from doing the same work. The consumer's record makes the projection known to
+// the store: to operators, retention rules, deletions and erasures.
 
 import { aborted } from '../../base/loop/abort.js'
 import { longWait, Task } from '../../base/loop/task.js'
@@ -15,7 +15,8 @@ import type { ConsumerRequest, OwnerReply } from '../consumers/ownership/protoco
 import type { OwnerProgress } from '../consumers/progress.js'
 import { newOwner } from '../consumers/run/start.js'
 import { ERASED } from '../consumers/state/erasure.js'
-import { type ConsumerRecord, encodeConsumer, readRecord } from '../consumers/state/records.js'
+import { encodeConsumer, readRecord } from '../consumers/state/records.js'
+import type { TablesRecord, TablesStatus } from './records.js'
 
 /** How long `release()` waits for the last status to be saved. */
 const SAVING_MS = 3000
@@ -25,6 +26,7 @@ export interface RunnerStatus {
   readonly position: number
   /** The revision and checkpoint at which the tables are known to contain no personal data. */
   readonly plainAt: string | undefined
+  readonly tables: TablesStatus
   /** `summary` is set if `error` is encrypted. */
   readonly failure:
     | { readonly error: string; readonly summary?: string | undefined; readonly isOutage: boolean }
@@ -40,6 +42,8 @@ export interface LeaseHolder {
   inherit(plainAt: string | undefined): void
   /** Replaces the message of the newest failure, and of the attempt that is under way. */
   replaceMessage(substitute: string): void
+  /** Called when the store waits for the tables to follow a deletion or an erasure. */
+  hurry(): void
   /** Called when the lease has been gained or lost. */
   onChange(): void
 }
@@ -52,6 +56,8 @@ export class ProjectionLease {
   lost: { readonly error: unknown } | undefined
   /** The number of events that expired before they were applied. */
   missed = 0
+  /** Whether the store has a record of the projection. Until then, no deletion or erasure would know of its rows. */
+  isRecorded = false
   readonly #context: StoreContext
   readonly #holder: LeaseHolder
   readonly #owner = newOwner()
@@ -106,6 +112,7 @@ export class ProjectionLease {
   async #prepare(lost: AbortSignal): Promise<() => Run> {
     const record = await readRecord(this.#context.state, this.name).catch(() => undefined)
     this.missed = record?.missed ?? 0
+    this.isRecorded = record !== undefined
     this.#holder.inherit(record?.plainAt)
     this.#saved = ''
     this.#task.succeeded()
@@ -126,6 +133,7 @@ export class ProjectionLease {
     if (to === 'upTo' || !this.isHeld) return undefined
     if (to === 'progress') return { value: this.#progress() }
     if (to === 'passDeleted') this.#holder.replaceMessage(ERASED)
+    if (to === 'saved') this.#holder.hurry()
     await this.#save()
     // Nothing is ever parked, so there is nothing to retry or skip.
     return { value: 0 }
@@ -145,12 +153,14 @@ export class ProjectionLease {
     }
   }
 
-  #record(isLast: boolean): ConsumerRecord {
+  #record(isLast: boolean): TablesRecord {
     const { position, unfinished, error, errorSummary } = this.#progress()
     const newest = error === undefined ? undefined : { key: '', error, errorSummary, failedAt: 0 }
+    const { plainAt, tables } = this.#holder.status()
     return {
       isExternal: true,
-      plainAt: this.#holder.status().plainAt,
+      plainAt,
+      tables,
       after: position,
       filters: this.#holder.filters,
       order: 'log',
@@ -172,6 +182,7 @@ export class ProjectionLease {
       const saved = { name, holding, record: encodeConsumer(record), dependsOn: -1 }
       await this.#context.writer.call(SAVE_CONSUMER, saved)
       this.#saved = text
+      this.isRecorded = true
       this.#task.succeeded()
     }
     const saving = Promise.resolve(this.#saving)

@@ -1,7 +1,6 @@
 // Lets `match` change without a rebuild, unless the tables would then lack events. The checkpoint has only a digest of
 // the match that it belongs to. The filters themselves are in the record of the lease.
 
-import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
@@ -91,31 +90,25 @@ export class MatchChanges {
   }
 
   /**
-   * Throws at the start if the other `match` has moved the checkpoint past events that only this one selects. It only
-   * warns if this projection has already started, or if the other filters are unknown.
+   * Throws if the other `match` has moved the checkpoint past events that only this one selects. If its filters are
+   * unknown, that may be any event.
    */
   async #compare(other: Filters | undefined, position: number): Promise<void> {
     const { session } = this.#context
     const { name, filters, partial } = this.#definition
-    const mayRefuse = other !== undefined && !this.#hasClaimed
     const pairs = other?.flatMap((one) => filters.map((own) => areDisjoint(one, own))) ?? []
-    if (mayRefuse && pairs.length > 0 && !pairs.includes(false)) throw nameTaken(name, 'unrelated')
+    if (!this.#hasClaimed && pairs.length > 0 && !pairs.includes(false))
+      throw nameTaken(name, 'unrelated')
     const after = Math.max(this.#compared, this.#tables.ownPosition)
-    if (hasWarned(this, 'match') || position <= after) return
+    if (position <= after) return
     await session.catchUp?.()
     const range = { after, asOf: Math.min(position, await readHead(session)) }
     const count = async (some: Filters): Promise<number> =>
       (await new LogQuery(session, some, { ...range, decrypt: false }).count()) +
       (partial ? 0 : await countMissed(session, some, range))
     const applied = other ? await count(other) : 0
-    if ((await count([...(other ?? []), ...filters])) > applied) {
-      if (mayRefuse) throw nameTaken(name, 'narrower')
-      if (!isFirstWarningOf(this, 'match')) return
-      warn(
-        'TETRALOG_PROJECTION_UNSAFE',
-        `The tables of '${name}' may lack events, because a process with another match has moved their checkpoint. If they need all events of this process's match, raise the revision to rebuild them.`,
-      )
-    }
+    if ((await count([...(other ?? []), ...filters])) > applied)
+      throw nameTaken(name, other ? 'narrower' : 'unknown')
     this.#compared = range.asOf
   }
 }

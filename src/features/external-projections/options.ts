@@ -1,5 +1,6 @@
 // Validates the options of projectInto().
 
+import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { digestOf } from '../../base/projection-target.js'
@@ -24,6 +25,7 @@ const KEYS = [
   'match',
   'reset',
   'apply',
+  'remove',
   'partial',
   'durability',
   'rebuildAfterRestore',
@@ -44,6 +46,16 @@ export interface ProjectionDefinition extends SqlProjectionOptions<unknown> {
 export const digestOfMatch = (filters: readonly CheckedFilter[]): string =>
   digestOf(canonicalKey(keyOfFilters(stringifyJson(filters), '')))
 
+function removalOf(remove: unknown): ProjectionDefinition['remove'] {
+  if (remove === 'rebuild' || remove === 'never') return remove
+  if (typeof remove === 'function') return remove as ProjectionDefinition['remove']
+  const problem = remove === undefined ? 'is missing' : `cannot be ${describe(remove)}`
+  throw invalidArgument(
+    'options.remove',
+    `${problem}: the tables need it to follow deletions and erasures. Write a function like remove: (sql, entity) => sql.query('DELETE FROM orders WHERE id = $1', [entity]). For sums over many entities, write remove: 'rebuild', or remove: 'never' to leave them as they are`,
+  )
+}
+
 export function definitionOf(options: unknown): ProjectionDefinition {
   const given = readFields(options, 'options', KEYS)
   const name = wellFormed(given.name, 'options.name')
@@ -57,6 +69,7 @@ export function definitionOf(options: unknown): ProjectionDefinition {
     filters,
     reset: given.reset as ProjectionDefinition['reset'],
     apply: given.apply as ProjectionDefinition['apply'],
+    remove: removalOf(given.remove),
     partial: boolean(given.partial ?? false, 'options.partial'),
     durability: deliveryDurability(given.durability),
     rebuildAfterRestore: boolean(given.rebuildAfterRestore ?? false, 'options.rebuildAfterRestore'),

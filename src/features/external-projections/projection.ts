@@ -5,7 +5,8 @@
 // checkpoint.
 //
 // This folder contains no SQL, which is in `src/sql/`. This file has the object that programs get, `runner.ts` the main
-// loop, and `tables.ts` the transactions. docs/internals/sql.md explains the design.
+// loop, `tables.ts` the transactions, and `replays.ts` follows deletions and erasures.
+// docs/internals/sql.md explains the design.
 
 import { inspect } from 'node:util'
 import { messageOf } from '../../base/describe.js'
@@ -14,6 +15,7 @@ import {
   coded,
   forbidden,
   forbiddenIfLimited,
+  invalidArgument,
   isBucketUnavailable,
   projectionClosed,
 } from '../../base/errors.js'
@@ -24,14 +26,18 @@ import { Waiters } from '../../base/loop/waiters.js'
 import { wait } from '../../base/platform.js'
 import type { OpenTarget } from '../../base/projection-target.js'
 import { strictMethods } from '../../base/validate/arity.js'
+import { entityName } from '../../base/validate/entity-name.js'
+import { boolean, readFields } from '../../base/validate/options.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { formatForInspect, type InspectArguments } from '../../log/read/inspection.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
+import type { Session } from '../../log/read/session.js'
 import { waitUpTo } from '../../log/read/up-to.js'
 import type { SqlProjection } from '../../types/index.js'
 import { CLOSING_MS } from '../consumers/options.js'
 import { definitionOf, digestOfMatch, type ProjectionDefinition } from './options.js'
+import { Replays } from './replays.js'
 import { POLL_MS, Runner } from './runner.js'
 import { Tables } from './tables.js'
 
@@ -43,6 +49,7 @@ export async function projectInto(
   context: StoreContext,
   openTarget: OpenTarget<unknown>,
   options: unknown,
+  vault: Session | undefined,
 ): Promise<SqlProjection> {
   const named = definitionOf(options)
   const { session, info, shutdown } = context
@@ -65,7 +72,7 @@ export async function projectInto(
   if (context.durability.appliesToDelivery(definition.durability))
     context.durability.refuseIfUnavailable()
   definition.signal?.throwIfAborted()
-  return ExternalProjection.begin(context, definition, openTarget)
+  return ExternalProjection.begin(context, definition, openTarget, vault)
 }
 
 class ExternalProjection implements SqlProjection {
@@ -74,7 +81,8 @@ class ExternalProjection implements SqlProjection {
   readonly #definition: ProjectionDefinition
   readonly #tables: Tables
   readonly #runner: Runner
-  readonly #waiters = new Waiters<{ readonly position: number }>()
+  readonly #replays: Replays
+  readonly #waiters = new Waiters<{ isReached(): boolean }>()
   readonly #alive = new KeepAlive()
   #keepsAlive = true
   /**
@@ -91,8 +99,9 @@ class ExternalProjection implements SqlProjection {
     context: StoreContext,
     definition: ProjectionDefinition,
     openTarget: OpenTarget<unknown>,
+    vault: Session | undefined,
   ): Promise<SqlProjection> {
-    const projection = new ExternalProjection(context, definition, openTarget)
+    const projection = new ExternalProjection(context, definition, openTarget, vault)
     await Promise.race([projection.#runner.begun, projection.stopped])
     definition.signal?.throwIfAborted()
     projection.#throwIfEnded()
@@ -104,16 +113,20 @@ class ExternalProjection implements SqlProjection {
     context: StoreContext,
     definition: ProjectionDefinition,
     openTarget: OpenTarget<unknown>,
+    vault: Session | undefined,
   ) {
     this.#context = context
     this.#definition = definition
     this.#tables = new Tables(
       context,
       definition,
-      openTarget(definition.name, digestOfMatch(definition.filters)),
+      openTarget(definition.name, digestOfMatch(definition.filters), (fault) =>
+        this.#runner.onFault(fault),
+      ),
       () => this.#onCheckpoint(),
     )
-    this.#runner = new Runner(context, definition, this.#tables)
+    this.#replays = new Replays(context, definition, this.#tables, vault)
+    this.#runner = new Runner(context, definition, this.#tables, this.#replays)
     this.stopped = this.#run()
     // An old process that a rolling deployment supersedes must not crash. It gets a warning, and `upTo()` rejects.
     this.stopped.catch(() => {})
@@ -143,6 +156,15 @@ class ExternalProjection implements SqlProjection {
   }
 
   async #upTo(wanted: number, signal: AbortSignal | undefined): Promise<void> {
+    // Deletions and erasures come first, because they may cause a rebuild.
+    const removals = await this.#replays.look()
+    const hasRemovals = () => this.#replays.has(removals)
+    while (!hasRemovals()) {
+      this.#runner.hurry()
+      if (!this.#tables.isClosing) await this.#waitFor(hasRemovals)
+      signal?.throwIfAborted()
+      this.#throwIfEnded()
+    }
     // Wait for the first matching event that the tables lack, because the checkpoint need not pass events that do not
     // match. The search is repeated, since that event may be deleted meanwhile.
     for (;;) {
@@ -153,11 +175,28 @@ class ExternalProjection implements SqlProjection {
       if (missing === undefined) break
       if (missing === null) await wait(BUCKET_RETRY_MS)
       else if (this.#tables.position < missing && !this.#tables.isClosing)
-        await this.#waitFor(missing)
+        await this.#waitFor(() => this.#tables.position >= missing)
       signal?.throwIfAborted()
       this.#throwIfEnded()
     }
+    if (this.#runner.fault) throw this.#runner.fault.error
     this.#reached = Math.max(this.#reached, wanted)
+  }
+
+  async replay(given: unknown, options?: unknown): Promise<void> {
+    const entity = entityName(given, 'replay')
+    const fields = readFields(options ?? {}, 'options', ['partial'])
+    const partial = boolean(fields.partial ?? false, 'options.partial')
+    const { remove } = this.#definition
+    if (typeof remove === 'string') {
+      const problem = `is '${remove}', but replay() needs a function: raise the revision to rebuild the tables`
+      throw invalidArgument('options.remove', problem)
+    }
+    this.#throwIfEnded()
+    await new Promise<void>((resolve, reject) => {
+      this.#runner.requests.push({ entity, partial, resolve, reject })
+      this.#runner.hurry()
+    })
   }
 
   ref(): this {
@@ -215,6 +254,7 @@ class ExternalProjection implements SqlProjection {
     // An unresponsive database must not keep the program from exiting.
     await within(CLOSING_MS, running, undefined)
     this.#tables.close()
+    for (const { reject } of this.#runner.requests.splice(0)) reject(this.#endingError())
     await this.#runner.releaseLease()
     offAbort(signal, this.#stop)
     unregister()
@@ -229,9 +269,9 @@ class ExternalProjection implements SqlProjection {
     throw error
   }
 
-  /** Waits until the checkpoint reaches a position, but for at most `POLL_MS`. */
-  async #waitFor(position: number): Promise<void> {
-    const want = { position }
+  /** Waits until the tables' row meets a condition, but for at most `POLL_MS`. */
+  async #waitFor(isReached: () => boolean): Promise<void> {
+    const want = { isReached }
     const reached = this.#waiters.add(want)
     this.#runner.setAwaited(true)
     await within(POLL_MS, reached, undefined)
@@ -244,13 +284,16 @@ class ExternalProjection implements SqlProjection {
     // The checkpoint moves back if the database was restored from a backup.
     if (position < this.#saved) this.#reached = -1
     this.#saved = position
-    this.#waiters.resolve((want) => want.position <= position)
+    this.#waiters.resolve((want) => want.isReached())
   }
 
   #throwIfEnded(): void {
-    if (this.#failure !== undefined) throw this.#failure.error
-    if (this.#tables.isClosing)
-      throw this.#context.shutdown.isClosing ? closed() : projectionClosed()
+    if (this.#tables.isClosing) throw this.#endingError()
+  }
+
+  #endingError(): unknown {
+    if (this.#failure !== undefined) return this.#failure.error
+    return this.#context.shutdown.isClosing ? closed() : projectionClosed()
   }
 
   #applyKeepsAlive(): this {
@@ -259,4 +302,4 @@ class ExternalProjection implements SqlProjection {
   }
 }
 
-strictMethods(ExternalProjection.prototype, ['upTo', 'ref', 'unref', 'close'])
+strictMethods(ExternalProjection.prototype, ['upTo', 'replay', 'ref', 'unref', 'close'])

@@ -6,6 +6,7 @@ import { hasCode } from '../../base/errors.js'
 import { onAbort } from '../../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { clearInterval, now, setInterval } from '../../base/platform.js'
+import type { ProgramFault } from '../../base/projection-target.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import { warn } from '../../base/warnings.js'
 import { confirmingTask, mayConfirmLater } from '../../log/bucket-durability.js'
@@ -25,6 +26,7 @@ import { ProjectionFailures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type RunnerStatus } from './lease.js'
 import { MatchChanges } from './match-changes.js'
 import type { ProjectionDefinition } from './options.js'
+import type { Replays } from './replays.js'
 import { type Tables, TargetFailure } from './tables.js'
 
 /** How often an idle process reads the checkpoint, to notice a higher revision or a restored database. */
@@ -37,6 +39,14 @@ const WAITING_POLL_MS = { first: 2, longest: 100 }
 
 type Batches = AsyncIterator<readonly RecordedEvent[], undefined>
 
+/** A call of `replay()`. */
+export interface ReplayRequest {
+  readonly entity: string
+  readonly partial: boolean
+  resolve(): void
+  reject(error: unknown): void
+}
+
 export class Runner implements LeaseHolder {
   readonly filters: ProjectionDefinition['filters']
   /** Resolves when the tables are ready, and this process has the lease or is on standby. */
@@ -46,6 +56,10 @@ export class Runner implements LeaseHolder {
   /** Why `run()` has rejected, without personal data. */
   stopMessage: string | undefined
   readonly task: Task
+  /** The requests that wait for their transaction, oldest first. */
+  readonly requests: ReplayRequest[] = []
+  /** A mistake of the program, which stops the projection as soon as no transaction is open. */
+  fault: ProgramFault | undefined
   readonly #confirming: Task
   #refuseOtherLog = (): void => {}
   readonly #context: StoreContext
@@ -53,11 +67,15 @@ export class Runner implements LeaseHolder {
   readonly #tables: Tables
   readonly #failures: ProjectionFailures
   readonly #matches: MatchChanges
+  readonly #replays: Replays
+  /** Whether to look for deletions and erasures without waiting for the next poll. */
+  #mustLook = false
+  #lookedAt = 0
   #lease: ProjectionLease | undefined
   #progress: CatchUpProgress | undefined
   #noteBegun: (() => void) | undefined
-  /** The checkpoint at which this standby has seen unapplied events, and since when. */
-  #backlog: { readonly checkpoint: Checkpoint; readonly since: number } | undefined
+  /** The checkpoint and marks at which this standby has seen work waiting, and since when. */
+  #backlog: { readonly at: string; readonly since: number } | undefined
   /** Whether this standby is applying events without the lease. See `TIMEOUTS.stepIn`. */
   #isSteppingIn = false
   /**
@@ -76,11 +94,17 @@ export class Runner implements LeaseHolder {
   /** The last call to the database whose long wait has caused a warning. */
   #warnedOf: Tables['pending']
 
-  constructor(context: StoreContext, definition: ProjectionDefinition, tables: Tables) {
+  constructor(
+    context: StoreContext,
+    definition: ProjectionDefinition,
+    tables: Tables,
+    replays: Replays,
+  ) {
     this.filters = definition.filters
     this.#context = context
     this.#definition = definition
     this.#tables = tables
+    this.#replays = replays
     this.#matches = new MatchChanges(context, definition, tables)
     this.#failures = new ProjectionFailures(definition, context.session.keys)
     // The task uses the system's clock, because it waits for another database.
@@ -108,7 +132,7 @@ export class Runner implements LeaseHolder {
   status(): RunnerStatus {
     const position = Math.max(this.#tables.position, this.#scannedUpTo)
     const plainAt = this.#tables.rowUse?.plainAt(this.#tables.state)
-    return { position, plainAt, failure: this.#failures.newest }
+    return { position, plainAt, tables: this.#replays.status(), failure: this.#failures.newest }
   }
 
   inherit(plainAt: string | undefined): void {
@@ -151,6 +175,17 @@ export class Runner implements LeaseHolder {
     this.task.wake()
   }
 
+  hurry(): void {
+    this.#mustLook = true
+    // A wake-up would cut short the backoff after a failure, also after that of a transaction which is under way.
+    if (this.#failures.count === 0 && !this.#tables.pending?.hasBegunWork) this.task.wake()
+  }
+
+  onFault(fault: ProgramFault): void {
+    if (!this.fault?.hasLostWrite) this.fault = fault
+    this.task.wake()
+  }
+
   /** Sets whether an `upTo()` is waiting, in which case a standby reads the checkpoint more often. */
   setAwaited(isAwaited: boolean): void {
     this.#pollMs = isAwaited ? WAITING_POLL_MS.first : POLL_MS
@@ -186,8 +221,10 @@ export class Runner implements LeaseHolder {
   async #round(): Promise<number> {
     this.#scannedUpTo = -1
     const { id, checkpoint } = await this.#tables.refresh()
-    if (this.#mustCheck && !(await this.#checkOrRebuild(checkpoint))) return 0
     const name = `${this.#definition.name}@${id}`
+    if (this.fault) return this.#stopFor(this.fault)
+    if (this.#mustCheck && !(await this.#checkOrRebuild(name, checkpoint))) return 0
+    if (this.requests[0]) return this.#replay(name, this.requests[0])
     const isDisplaced = await this.#matches.check(name)
     if (isDisplaced && this.#noteBegun === undefined && !(await this.#isOverdue())) {
       await this.releaseLease()
@@ -199,8 +236,37 @@ export class Runner implements LeaseHolder {
     this.#noteBegun = undefined
     this.#isSteppingIn = !lease.isHeld && (await this.#isOverdue())
     if (this.isActive && (await this.#matches.claim(true))) return 0
-    if (this.isActive) return this.#follow(lease).then(() => 0)
-    return this.#standbyPause()
+    if (!this.isActive) return this.#standbyPause()
+    if (lease.isHeld && !lease.isRecorded) return POLL_MS
+    this.#failures.beginAttempt()
+    if (await this.#replays.catchUp(name)) await this.#follow(lease)
+    else {
+      this.#advance(this.#tables.position, 0)
+      lease.report()
+    }
+    return 0
+  }
+
+  /** Records a lost write in the marks first, so that a restart does not forget it. */
+  async #stopFor({ error, hasLostWrite }: ProgramFault): Promise<number> {
+    const { marks } = this.#tables
+    if (!hasLostWrite || marks.stale) throw error
+    await this.#tables.replay([], [], { ...marks, stale: 'statement' })
+    return 0
+  }
+
+  /** Needs no lease. A request is retried after an outage, and rejected after any other failure. */
+  async #replay(name: string, request: ReplayRequest): Promise<number> {
+    try {
+      if (!(await this.#replays.replay(name, request.entity, request.partial))) return 0
+      request.resolve()
+    } catch (error) {
+      const isOwn = error instanceof TargetFailure
+      if (isOwn ? error.isOutage : !hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+      request.reject(isOwn ? error.error : error)
+    }
+    this.requests.shift()
+    return 0
   }
 
   #standbyPause(): number {
@@ -213,9 +279,10 @@ export class Runner implements LeaseHolder {
    * Returns true if the log has the tables' checkpoint. If a restore has lost the checkpoint, this resets the tables
    * and returns false with `rebuildAfterRestore`, and throws without that option.
    */
-  async #checkOrRebuild(checkpoint: Checkpoint): Promise<boolean> {
+  async #checkOrRebuild(lease: string, checkpoint: Checkpoint): Promise<boolean> {
     try {
       await checkStart(this.#context, checkpoint || -1)
+      await this.#replays.check(lease)
       this.#mustCheck = false
     } catch (error) {
       const { name, rebuildAfterRestore } = this.#definition
@@ -246,13 +313,15 @@ export class Runner implements LeaseHolder {
     throw lease.lost.error
   }
 
-  /** Checks, as a standby, whether the owner has left events waiting for too long. */
+  /** Checks, as a standby, whether the owner has left events, deletions or erasures waiting for too long. */
   async #isOverdue(): Promise<boolean> {
-    const { checkpoint } = this.#tables.state
-    if (this.#backlog?.checkpoint !== checkpoint) {
+    const { checkpoint, marks } = this.#tables.state
+    const at = `${checkpoint} ${marks}`
+    if (this.#backlog?.at !== at) {
       const head = await readHead(this.#context.session)
       const isBehind = (await this.#tables.firstMissing(head)) !== undefined
-      this.#backlog = isBehind ? { checkpoint, since: now() } : undefined
+      await this.#replays.look()
+      this.#backlog = isBehind || this.#replays.isBehind ? { at, since: now() } : undefined
       this.#advance(isBehind ? this.#tables.position : head, 0)
     }
     return this.#backlog !== undefined && now() - this.#backlog.since >= TIMEOUTS.stepIn
@@ -262,7 +331,6 @@ export class Runner implements LeaseHolder {
   async #follow(lease: ProjectionLease): Promise<void> {
     const tables = this.#tables
     const start = { after: tables.state.checkpoint }
-    this.#failures.beginAttempt()
     this.#refuseOtherLog = this.#context.session.pinLog()
     this.#synced = -1
     const events = subscribe(this.#context.session, this.filters, start, 1).unref()
@@ -290,7 +358,7 @@ export class Runner implements LeaseHolder {
     }
   }
 
-  /** Waits for the next batch. Returns undefined if this process is no longer active, or its checkpoint is outdated. */
+  /** Waits for the next batch. Returns undefined if this process is no longer active, its checkpoint is outdated, or other work comes first. */
   async #next(batches: Batches): Promise<readonly RecordedEvent[] | undefined> {
     const next = batches.next()
     let hasArrived = false
@@ -299,12 +367,17 @@ export class Runner implements LeaseHolder {
       this.task.wake()
     }
     next.then(note, note)
-    while (this.isActive) {
+    while (this.isActive && !this.fault && !this.requests[0] && !this.#replays.isBehind) {
+      const untilLookMs = this.#lookedAt + POLL_MS - now()
       const untilPollMs = this.#tables.checkedAt + POLL_MS - now()
-      if (untilPollMs <= 0) {
+      if (this.#mustLook || untilLookMs <= 0) {
+        this.#mustLook = false
+        this.#lookedAt = now()
+        await this.#replays.look()
+      } else if (untilPollMs <= 0) {
         if (!(await this.#poll())) break
       } else if (hasArrived) return (await next).value
-      else await this.task.sleep(untilPollMs)
+      else await this.task.sleep(Math.min(untilLookMs, untilPollMs))
     }
     return undefined
   }
@@ -323,10 +396,11 @@ export class Runner implements LeaseHolder {
       const passed = await checkpointAt(this.#context.session, position)
       if (typeof passed === 'string') return this.#commit([], passed)
     }
-    const { id, checkpoint } = tables.state
+    const { id, checkpoint, marks } = tables.state
     const { match } = tables
     const saved = await tables.refresh()
-    return saved.id === id && saved.checkpoint === checkpoint && tables.match === match
+    const isSame = saved.id === id && saved.checkpoint === checkpoint && saved.marks === marks
+    return isSame && tables.match === match
   }
 
   async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {

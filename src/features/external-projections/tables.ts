@@ -17,11 +17,12 @@ import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
+import { decodeMarks, encodeMarks, type Marks, NO_DELETIONS, NO_ERASURES } from './marks.js'
 import { digestOfMatch, type ProjectionDefinition } from './options.js'
 import { RowUse } from './row-use.js'
 
 /**
- * Wraps an error from the database, or from `reset` or `apply`, to distinguish it from the store's own errors. Once the
+ * Wraps an error from the database, or from the program's functions, to distinguish it from the store's own errors. Once the
  * projection has started, these errors are always retried.
  */
 export class TargetFailure {
@@ -29,6 +30,8 @@ export class TargetFailure {
   readonly isOutage: boolean
   /** The event that was being applied. */
   event: RecordedEvent | undefined
+  /** Whether `remove` was running. */
+  isRemoval = false
   /** The position of the first event that could not be committed. */
   from: number | undefined
   /** Tracks whose personal data the failed transaction has used. It is set only if the store has encryption. */
@@ -49,9 +52,18 @@ function cannotBeDecrypted(event: RecordedEvent): boolean {
   }
 }
 
+/** What a transaction does before it applies its events, and the state that it commits. */
+interface Plan {
+  readonly next: TargetState
+  /** The entities whose rows it removes. */
+  readonly removed?: readonly string[]
+}
+
 export class Tables {
   /** The projection's row in the database, as of the last read or commit. */
-  state: TargetState = { id: '', store: '', revision: -1, checkpoint: '' }
+  state: TargetState = { id: '', store: '', revision: -1, checkpoint: '', marks: '' }
+  /** The decoded form of `state.marks`. */
+  marks: Marks = decodeMarks('')
   /** The time of that read or commit. */
   checkedAt = 0
   /**
@@ -139,13 +151,40 @@ export class Tables {
   /** Applies events and moves the checkpoint. Returns false, and changes nothing, if another process moved it first. */
   async commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
     try {
-      return await this.#commit(events, checkpoint)
+      return await this.#commit(events, this.#movedTo(checkpoint))
     } catch (failure) {
       if (!(failure instanceof TargetFailure) || failure.isOutage) throw failure
       await this.#commitBefore(failure.event ?? events.at(-1), events).catch(() => {})
       failure.from = events.find(({ position }) => position > this.position)?.position
       throw failure
     }
+  }
+
+  /**
+   * Removes the rows of some entities, applies their events again, and sets the marks. Returns false, and changes
+   * nothing, if another process has changed the tables since their row was read.
+   */
+  async replay(
+    removed: readonly string[],
+    events: readonly RecordedEvent[],
+    marks: Marks,
+  ): Promise<boolean> {
+    const next = { ...this.state, marks: encodeMarks({ ...marks, turn: this.marks.turn + 1 }) }
+    try {
+      return await this.#commit(events, { next, removed })
+    } catch (failure) {
+      if (failure instanceof TargetFailure && !failure.isOutage)
+        failure.from = events[0]?.position ?? 0
+      throw failure
+    }
+  }
+
+  hasMarks(marks: Marks): boolean {
+    return encodeMarks(marks) === encodeMarks(this.marks)
+  }
+
+  #movedTo(checkpoint: Checkpoint): Plan {
+    return { next: { ...this.state, checkpoint } }
   }
 
   /** Resets the tables, unless another process has moved their checkpoint since it was read. */
@@ -166,9 +205,17 @@ export class Tables {
     if (!partial && (await countMissed(session, filters, {})) > 0) throw eventsExpired(name)
     // Do not compare the checkpoint of an old revision, because a busy process would always have moved it.
     const expected =
-      saved.revision === revision ? saved : { id: saved.id, revision: saved.revision }
+      saved.revision === revision
+        ? saved
+        : { id: saved.id, marks: saved.marks, revision: saved.revision }
     const tracked = session.keys && new HandlerAttempt(session.keys, undefined)
-    const next = { ...saved, store: info.id, revision, checkpoint: '' }
+    const marks = encodeMarks({
+      deletions: NO_DELETIONS,
+      erasures: session.keys && NO_ERASURES,
+      stale: undefined,
+      turn: decodeMarks(saved.marks).turn + 1,
+    })
+    const next = { ...saved, store: info.id, revision, checkpoint: '', marks }
     const throwIfClosing = this.#throwIfClosing
     function* work(transaction: Transaction<unknown>): Steps {
       throwIfClosing()
@@ -197,8 +244,8 @@ export class Tables {
     for (const [nth, event] of events.entries()) {
       if (event.recordedAtUs === failed?.recordedAtUs) return
       if (event.recordedAtUs === events[nth + 1]?.recordedAtUs) continue
-      if (!(await this.#commit(events.slice(start, nth + 1).map(asStored), event.checkpoint)))
-        return
+      const append = events.slice(start, nth + 1).map(asStored)
+      if (!(await this.#commit(append, this.#movedTo(event.checkpoint)))) return
       start = nth + 1
     }
   }
@@ -207,30 +254,39 @@ export class Tables {
    * If `apply` meets an undecryptable event, this repeats the transaction once, with a savepoint for each such event.
    * They cannot simply be left out, because `apply` may not need the payloads of the others.
    */
-  async #commit(events: readonly RecordedEvent[], checkpoint: Checkpoint): Promise<boolean> {
+  async #commit(events: readonly RecordedEvent[], plan: Plan): Promise<boolean> {
     try {
-      return await this.#commitAll(events, checkpoint)
+      return await this.#commitAll(events, plan)
     } catch (failure) {
       const { event, error } = failure instanceof TargetFailure ? failure : {}
       if (event === undefined || !isUndecryptable(error, event)) throw failure
       const again = events.map(asStored)
-      return this.#commitAll(again, checkpoint, new Set(again.filter(cannotBeDecrypted)))
+      return this.#commitAll(again, plan, new Set(again.filter(cannotBeDecrypted)))
     }
   }
 
   async #commitAll(
     events: readonly RecordedEvent[],
-    checkpoint: Checkpoint,
+    { next, removed = [] }: Plan,
     undecryptable?: ReadonlySet<RecordedEvent>,
   ): Promise<boolean> {
     const { keys, requiredFields } = this.#context.session
     const tracked = keys && new HandlerAttempt(keys, this.rowUse?.at(this.state))
     const { apply } = this.#definition
-    const next = { ...this.state, checkpoint }
+    const remove = this.#definition.remove as (sql: unknown, entity: string) => unknown
+    let isRemoving = false
     let current: RecordedEvent | undefined
     const skipped = new Set<RecordedEvent>()
     const throwIfClosing = this.#throwIfClosing
     function* applyAll(transaction: Transaction<unknown>): Steps {
+      for (const entity of removed) {
+        throwIfClosing()
+        isRemoving = true
+        yield transaction.call((sql) =>
+          tracked ? tracked.run(remove, sql, entity) : remove(sql, entity),
+        )
+        isRemoving = false
+      }
       for (const event of events) {
         throwIfClosing()
         current = event
@@ -257,13 +313,15 @@ export class Tables {
     } catch (failure) {
       if (failure instanceof TargetFailure) {
         failure.event = current
+        failure.isRemoval = isRemoving
         failure.tracked = tracked
       }
       throw failure
     } finally {
       this.#endAttempt(tracked)
     }
-    for (const event of skipped) this.skipped.add(event)
+    // A replay meets only events that were counted when they were first skipped.
+    if (removed.length === 0) for (const event of skipped) this.skipped.add(event)
     this.rowUse?.noteCommit(next)
     this.#setState(next, this.#ownMatch)
     return true
@@ -289,6 +347,7 @@ export class Tables {
   }
 
   #setState(state: TargetState, match: string | undefined): TargetState {
+    if (state.marks !== this.state.marks) this.marks = decodeMarks(state.marks)
     this.state = state
     this.match = match
     if (match === undefined || match === this.#ownMatch) this.ownPosition = this.position

@@ -8,6 +8,8 @@ import type { ConsumerInfo, Problem, ProblemCode } from '../../types/index.js'
 import { GET_CONSUMERS } from '../consumers/calls.js'
 import { withReadableError } from '../consumers/encrypted-errors.js'
 import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
+import { vaultSessionOf } from '../encryption/key-cache.js'
+import { outdatedTables } from '../external-projections/outdated.js'
 
 /**
  * The timeout for checking whether stopped consumers have unprocessed events, in total. Without it, a filter that
@@ -35,6 +37,10 @@ export async function consumerProblems(
       const isStopped =
         !info.running && !isReadOnly && !(await isFinished(context, info, record, deadline))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
+      if (record.isExternal)
+        problems.push(
+          ...(await outdatedTables(context, vaultSessionOf(context.session), info, record)),
+        )
     }
   }
   return problems

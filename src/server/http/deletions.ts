@@ -44,6 +44,7 @@ function hidingRoute(
     ),
     'expect?': about(COUNT, 'The version that the named entity must have.'),
     'upTo?': about(COUNT, 'The last position to hide. Default: the head.'),
+    'partial?': about(FLAG, 'Goes ahead although SQL tables then lack expired events.'),
     'dryRun?': about(FLAG, 'Only counts.'),
     ...own,
   }
@@ -58,7 +59,7 @@ function hidingRoute(
     answers: DELETED,
     problems: {
       ...WRITE_PROBLEMS,
-      409: 'The entity has another version, the log is shorter, or the store is read-only.',
+      409: 'The entity has another version, the log is shorter, SQL tables would lack expired events, or the store is read-only.',
     },
     async answer(call) {
       const { store, exchange } = call

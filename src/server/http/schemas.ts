@@ -92,6 +92,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'Entities whose state cannot be rebuilt, because of a retention rule.',
     ),
     'lostReadModels?': listOf(TEXT),
+    'partialTables?': about(
+      listOf(TEXT),
+      'SQL projections that lack expired events after this call, which therefore needs partial.',
+    ),
   }),
   Deletion: objectOf({
     id: UUID,
