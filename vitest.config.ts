@@ -32,7 +32,7 @@ const SIMULATION = '__test__/simulation/simulation.test.ts'
 const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
-  encrypted-retention personal declarations changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order
+  encrypted-retention personal declarations clear-data changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order
   saved-errors sql-replays undecryptable removal-warnings up-to fold-mistakes missing-fields problems`
 const OVER_RPC = {
   shared: `${WRITING_TESTS} erasing waking`,

@@ -30,7 +30,10 @@ async function exportInto(folder: string): Promise<void> {
     moved: { subject: 'entity' },
   } as const
   await using vault = await Store.memory()
-  await using store = await Store.memory({ encryption: { keys: generateKey(), vault, personal } })
+  const clear = ['placed', 'attached', 'posted']
+  await using store = await Store.memory({
+    encryption: { keys: generateKey(), vault, personal, clear },
+  })
   const order = (name: string | number) => ({ entity: `order:${name}`, fact: 'placed' })
   const attached = { entity: 'order:1', fact: 'attached' }
   await store.append(

@@ -154,7 +154,7 @@ test('an erasure makes cold events unreadable, without a read of them', {
   tags: 'slow',
 }, async () => {
   const bucket = new WatchedBucket()
-  const encryption = { keys: generateKey(), vault: await openStore(temporaryFolder()) }
+  const encryption = { keys: generateKey(), vault: await new FolderBucket().open() }
   const secret = {
     entity: 'user:1',
     fact: 'registered',

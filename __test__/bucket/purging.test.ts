@@ -10,8 +10,6 @@ import { hasZstd } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
-import { served } from '../server/servers.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
@@ -145,22 +143,6 @@ describe('an encrypted store', () => {
       expect(ofVault.objectsWith(wrapped)).toEqual([])
       const events = await (await restored()).all().toArray()
       expect(events.map(({ erased }) => erased)).toEqual([true, false])
-    },
-  )
-
-  test.each([false, true])(
-    'warns if its vault has no bucket (on a local server: %s)',
-    async (isServed) => {
-      const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
-        const files = await openStore(temporaryFolder())
-        const server = isServed && (await served({ store: files }))
-        const vault = server ? await connected(server.url, { token: server.token }) : files
-        const store = await new FolderBucket().open({ encryption: { keys, vault } })
-        await store.append(secretOf('a'))
-        await store.upload()
-        await store.close()
-      })
-      expect(warnings).toEqual([expect.stringContaining('its vault has none')])
     },
   )
 })

@@ -32,7 +32,15 @@ const options = {
   schemas,
   onMissingField: 'fail',
   ...((otherField || hasChannel) && { upcast }),
-  ...(personal && { encryption: { keys: place.key, vault, personal: { registered: personal } } }),
+  ...(personal && {
+    encryption: {
+      keys: place.key,
+      vault,
+      vaultIsBackedUp: true,
+      personal: { registered: personal },
+      clear: Object.keys(schemas).filter((fact) => fact !== 'registered'),
+    },
+  }),
 }
 
 function open() {

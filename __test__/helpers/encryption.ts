@@ -29,9 +29,9 @@ export async function encryptingStore(options: StoreOptions = {}) {
 export async function releases() {
   const [path, vault] = [temporaryFolder(), await memoryVault()]
   let store: Store | undefined
-  return async (personal?: object, more: object = {}) => {
+  return async (personal?: object, { clear, ...more }: Record<string, unknown> = {}) => {
     await store?.close()
-    const encryption = personal && { keys, vault, personal }
+    const encryption = personal && { keys, vault, personal, clear }
     store = await openStore(path, { durability: 'none', encryption, ...more } as never)
     return store
   }
@@ -68,7 +68,12 @@ export function thrownBy(read: () => unknown): unknown {
 }
 
 export const personal = {
-  registered: { subject: 'entity', except: ['plan'], searchable: ['email', 'phones'] },
+  registered: {
+    subject: 'entity',
+    except: ['plan'],
+    searchable: ['email', 'phones'],
+    clearTags: ['*'],
+  },
   moved: { subject: 'entity', searchable: ['email'] },
   shipped: { subject: 'payload.customer', except: ['customer', 'cents'] },
   noted: { subject: 'metadata.about.id' },

@@ -27,7 +27,18 @@ export const testWithFiles = (WAY === 'connected' ? leftOut : test) as typeof te
 /** A test that reaches into the writer. */
 export const testOfWriter = (WAY === undefined ? test : leftOut) as typeof test
 
-export async function openStore(path: string | URL, options?: StoreOptions): Promise<Store> {
+/** Lets a store on disk use a vault that is in memory or on a test's server, which is quicker. */
+export function withQuickVault<O extends { readonly encryption?: unknown } | undefined>(
+  options: O,
+): O {
+  const encryption = options?.encryption as { readonly vault?: unknown } | undefined
+  const { vault } = encryption ?? {}
+  if (!(vault instanceof Store) || contextOf(vault, 'test').path !== undefined) return options
+  return { ...options, encryption: { vaultIsBackedUp: true, ...encryption } } as O
+}
+
+export async function openStore(path: string | URL, given?: StoreOptions): Promise<Store> {
+  const options = withQuickVault(given)
   if (WAY === 'shared' && !options?.readOnly)
     return keep(await Store.open(path, { ...options, shared: true }))
   return keep(await inWay(await Store.open(path, options), options))

@@ -276,7 +276,7 @@ describe('the garbage collector', () => {
       const collecting = setInterval(globalThis.gc, 0)
       for (let i = 0; i < 10; i++) {
         const personal = { registered: { subject: 'entity', except: ['field' + i] } }
-        await (await Store.open(process.argv[1], { encryption: { keys, vault, personal } })).close()
+        await (await Store.open(process.argv[1], { encryption: { keys, vault, personal, vaultIsBackedUp: true } })).close()
       }
       clearInterval(collecting)
       console.log('opened')`,

@@ -19,7 +19,7 @@ describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) 
 
   async function opened(
     fixture = new Fixture(release, 'encrypted'),
-    more: { keys?: string; vault?: Store } = {},
+    more: { keys?: string; vault?: Store; clear?: string[] } = {},
   ) {
     const { keys } = JSON.parse(fixture.text('secrets.json'))
     const encryption = { keys, ...(has('declarations') && { personal: PERSONAL }), ...more }
@@ -93,6 +93,19 @@ describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) 
     await expect(claim('ada@example.org')).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
     expect(await claim('bob@example.org')).toMatchObject({ version: 0 })
   })
+
+  test.runIf(has('storedDeclarations'))(
+    'refuses a new fact in the clear, until it is declared',
+    async () => {
+      const fixture = new Fixture(release, 'encrypted')
+      const event = { entity: 'ada', fact: 'emailChanged', payload: { email: 'new@example.org' } }
+      const keyless = await openStore(fixture.path('store'))
+      await expect(keyless.append(event)).rejects.toThrow(/not told/)
+      await keyless.close()
+      const { store } = await opened(fixture, { clear: [event.fact] })
+      expect(await store.append(event)).toMatchObject({ count: 1 })
+    },
+  )
 
   test.runIf(has('storedDeclarations'))('refuses the plaintext of a declared fact', async () => {
     const store = await openStore(new Fixture(release, 'encrypted').path('store'))

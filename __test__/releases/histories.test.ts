@@ -22,12 +22,12 @@ async function withKeys<T>(
   fixture: Fixture,
   personal: object | undefined,
   work: (store: Store) => Promise<T>,
-  options = {},
+  { vaultIsBackedUp, ...options }: Record<string, unknown> = {},
 ) {
   const { keys } = JSON.parse(fixture.text('secrets.json'))
   await using vault = await openStore(fixture.path('vault'))
   await using store = await openStore(fixture.path('store'), {
-    encryption: { keys, vault, personal },
+    encryption: { keys, vault, personal, vaultIsBackedUp },
     ...options,
   } as never)
   return await work(store)
@@ -116,6 +116,24 @@ describe('of 0.3.0', () => {
     await expect(appending).rejects.toThrow(/may miss/)
   })
 
+  test('a store with a bucket is refused at its start until its vault has one', async () => {
+    allowWarnings('TETRALOG_BUCKET', 'TETRALOG_SETTINGS')
+    const fixture = new Fixture('0.3.0', 'deferred-purge')
+    const bucket = bucketOf(fixture)
+    await expect(withKeys(fixture, undefined, async () => {}, { bucket })).rejects.toThrow(
+      /has no bucket/,
+    )
+    const { keys } = JSON.parse(fixture.text('secrets.json'))
+    const vault = await openStore(fixture.path('vault'), {
+      bucket: { url: pathToFileURL(temporaryFolder()) },
+    })
+    await using store = await openStore(fixture.path('store'), {
+      bucket,
+      encryption: { keys, vault },
+    })
+    expect(await store.erase('b')).toMatchObject({ keys: 1 })
+  })
+
   test('deferred purges keep an erasure incomplete only until one purge has been made', async () => {
     allowWarnings('TETRALOG_BUCKET')
     const fixture = new Fixture('0.3.0', 'deferred-purge')
@@ -127,7 +145,7 @@ describe('of 0.3.0', () => {
           if (compacts) await store.compact()
           return store.erase(subject)
         },
-        { bucket: { ...bucketOf(fixture), deferPurge } },
+        { bucket: { ...bucketOf(fixture), deferPurge }, vaultIsBackedUp: true },
       )
     expect(await erase('a', true)).toEqual(erasure(1, 'bucket'))
     expect(await erase('a', false)).toEqual(erasure(0, 'bucket'))

@@ -30,7 +30,7 @@ const TABLE: Record<Permission, string> = {
     catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
-    readEncryptedRanges readUnpurged checkErasure`,
+    readEncryptedRanges readUnpurged readSetAside checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     bindVault declarePersonal encryptDropped addEncryptedRanges`,

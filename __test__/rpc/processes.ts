@@ -6,7 +6,7 @@ import { expect } from 'vitest'
 import { type ConnectOptions, Store } from '../../index.js'
 import { type Program, start } from '../helpers/child.js'
 import { atEnd } from '../helpers/cleanup.js'
-import { temporaryFolder } from '../helpers/stores.js'
+import { temporaryFolder, withQuickVault } from '../helpers/stores.js'
 import { eventually } from '../server/servers.js'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
@@ -69,7 +69,7 @@ export async function server(
 }
 
 export async function connected(url: string, options?: ConnectOptions): Promise<Store> {
-  const store = await Store.connect(url, options)
+  const store = await Store.connect(url, withQuickVault(options))
   atEnd(() => store.close().catch(() => {}))
   return store
 }

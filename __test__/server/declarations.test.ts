@@ -341,7 +341,7 @@ test('a node that leaves its cluster keeps its declaration and its vault', async
   await node.append(SHIPPED)
   await node.close()
   expect((await tetralog(['journal', 'leave', path, '--yes'])).code).toBe(0)
-  await expect(Store.open(path, await declaring())).rejects.toMatchObject({ code: 'ERR_KEY' })
+  await expect(openStore(path, await declaring())).rejects.toMatchObject({ code: 'ERR_KEY' })
   await expect((await openStore(path)).append(SHIPPED)).rejects.toThrow(PLAINTEXT)
 })
 
@@ -366,7 +366,7 @@ test("the writer's own process is refused plaintext before it has read its messa
   const path = temporaryFolder()
   const store = await openStore(path, { shared: true })
   const code = `
-    const encryption = { keys: '${keys}', vault: await Store.memory(), personal: ${JSON.stringify(personal)} }
+    const encryption = { keys: '${keys}', vault: await Store.memory(), vaultIsBackedUp: true, personal: ${JSON.stringify(personal)} }
     await (await Store.open(${JSON.stringify(path)}, { shared: true, encryption })).close()`
   execFileSync(process.execPath, program(new URL('../../dist/index.js', import.meta.url), code))
   expect(() => store.appendSync(SHIPPED)).toThrow(PLAINTEXT)
@@ -404,8 +404,7 @@ test('a limited token can neither loosen, extend nor end the declaration', async
   for (const options of [{}, { expect: 'none' }, { expect: { 't/order': 'none' } }] as const)
     await expect(tenant.append(SHIPPED, options)).rejects.toThrow(/'address' in the clear/)
   await expect(tenant.stopEncrypting('moved')).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' })
-  await store.append({ entity: 'e', fact: 'other', payload: 1 })
-  expect((await store.event(0))?.subject).toBeUndefined()
+  await expect(store.append({ entity: 'e', fact: 'other', payload: 1 })).rejects.toThrow(/not told/)
 })
 
 test('a limited token cannot encrypt a field that the store leaves clear', async () => {
@@ -469,4 +468,45 @@ test("a condition is refused if the server's schema stores another value", {
   })
   expect(await response.text()).toMatch(/changed by its schema/)
   await client.append(events, { unless: { match: { ...match, payload: { email: 'a@' } } } })
+})
+
+test('an undeclared payload is refused over HTTP and by the command, beside a running program or not', async () => {
+  const path = temporaryFolder()
+  const store = await openStore(path, await declaring())
+  const { url, token } = await store.serve({ port: 0 })
+  const event = { entity: 'e', fact: 'new', payload: 1 }
+  const body = JSON.stringify(event)
+  const response = await fetch(`${url}/events`, { method: 'POST', headers: bearer(token), body })
+  expect([response.status, await response.text()]).toEqual([400, expect.stringMatching(/not told/)])
+  await store.close()
+  const file = join(temporaryFolder(), 'events.ndjson')
+  writeFileSync(file, body)
+  expect((await tetralog(['import', path, file])).stderr).toMatch(/not told/)
+})
+
+test('the writer refuses the clear facts and tags that only a limited token declares', async () => {
+  const { store, vault } = await declaringStore()
+  const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
+  const own = { shipped: { ...personal.shipped, clearTags: ['*'] } }
+  await using tenant = await Store.connect(url, {
+    token: signed({ tetralog: { right: 'append', entity: 't/*' } }),
+    encryption: { keys, vault, personal: own as never, clear: ['new'] },
+  })
+  await expect(tenant.append({ ...SHIPPED, fact: 'new' })).rejects.toThrow(/not told/)
+  await expect(tenant.append({ ...SHIPPED, tags: ['ada'] })).rejects.toThrow(/would survive/)
+  expect(await tenant.append(SHIPPED)).toMatchObject({ position: 0 })
+})
+
+test("a server's schemas declare clear facts", { tags: 'slow' }, async () => {
+  const schemas = join(temporaryFolder(), 'schemas.mjs')
+  const module = `const any = { '~standard': { version: 1, validate: (value) => (value ? { value } : { issues: [] }) } }
+    export default { shipped: any, paid: any }
+    export const personal = { shipped: { subject: 'entity' } }\n`
+  const store = await memoryStore()
+  writeFileSync(schemas, module)
+  await expect(store.serve({ port: 0, schemas })).rejects.toThrow(/clear: \['paid'\]/)
+  writeFileSync(schemas, `${module}export const clear = ['paid']`)
+  await store.serve({ port: 0, schemas })
+  await store.append({ entity: 'e', fact: 'paid', payload: 1 })
+  await expect(store.append({ entity: 'e', fact: 'new', payload: 1 })).rejects.toThrow(/not told/)
 })

@@ -54,19 +54,27 @@ test.each(
   expect(await post(disguised)).toMatchObject({
     detail: expect.stringMatching(/is not an envelope/),
   })
-  expect(await post({ entity: 'e', fact: 'other', payload: 1 })).toMatchObject({ position: 0 })
+  expect(await post({ entity: 'e', fact: 'other', payload: 1 })).toMatchObject({
+    detail: expect.stringMatching(/not told to keep in the clear/),
+  })
+  expect(await post({ entity: 'e', fact: 'other' })).toMatchObject({ position: 0 })
 
   await using plain = await Store.connect(url, { token })
   await expect(plain.append(event)).rejects.toMatchObject(refused)
   await expect(plain.import([event])).rejects.toThrow(/hold personal data/)
   await using earlier = await Store.connect(url, {
     token,
-    encryption: { keys, vault, personal: { registered: { subject: 'entity', except: ['plan'] } } },
+    encryption: {
+      keys,
+      vault,
+      vaultIsBackedUp: true,
+      personal: { registered: { subject: 'entity', except: ['plan'] } },
+    },
   })
   await expect(earlier.append(event)).rejects.toThrow(/lack the entries for 'email'/)
   await using client = await Store.connect(url, {
     token,
-    encryption: { keys, vault, personal },
+    encryption: { keys, vault, vaultIsBackedUp: true, personal },
   } as never)
   await register(client, 'a', 'ada')
   await expect(register(client, 'b', 'ada')).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })

@@ -19,7 +19,10 @@ const statusAt = async (url: string) =>
 
 test.each([false, true])('a served store with shared: %s asks its own vault', async (shared) => {
   await using vault = await Store.memory()
-  await using store = await Store.open(temporaryFolder(), { shared, encryption: { keys, vault } })
+  await using store = await Store.open(temporaryFolder(), {
+    shared,
+    encryption: { keys, vault, vaultIsBackedUp: true },
+  })
   await store.append([secretOf('a'), secretOf('b')])
   const { url } = await store.serve({ port: 0, anonymous: true })
   await store.erase('b')

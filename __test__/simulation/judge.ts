@@ -20,7 +20,7 @@ import { checkCounts, expected, observe, project } from './model.mjs'
 import { readNotes } from './notes.mjs'
 import { assertNoPlaintext, assertNoPlaintextBelow } from './plaintext.mjs'
 import type { Run } from './run.js'
-import { personal } from './schemas.mjs'
+import { clear, personal } from './schemas.mjs'
 import { checkTimers } from './timers-check.js'
 import { checkCalls, checkEffects } from './traffic-check.js'
 
@@ -45,8 +45,6 @@ export const EXPECTED_WARNINGS = [
   'TETRALOG_EVENTS_MISSED',
   // The projection without a filter has both deleted and expired events.
   'TETRALOG_PROJECTION_OUTDATED',
-  // A lane may erase a subject before it has appended anything for it.
-  'TETRALOG_SUBJECT',
   // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
   'TETRALOG_BUCKET',
 ]
@@ -126,7 +124,13 @@ export class Judge {
 
   async #opened<T>(folder: string, options: StoreOptions, work: (store: Store) => Promise<T>) {
     const { keys, masterKeys } = this.#run
-    const encryption = { keys: masterKeys[0] as string, vault: this.#vault, personal }
+    const encryption = {
+      keys: masterKeys[0] as string,
+      vault: this.#vault,
+      vaultIsBackedUp: true,
+      personal,
+      clear,
+    }
     const store = await Store.open(folder, {
       integrity: { keys: keys.join(' ') },
       encryption,

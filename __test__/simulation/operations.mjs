@@ -130,7 +130,8 @@ export const OPERATIONS = {
       const isRecorded = lane.random(3) > 0
       return { subject, ...(isRecorded && { append: erasureRecord(subject, { subject }) }) }
     },
-    run: async ({ subject, append }, lane) => void (await lane.store.erase(subject, { append })),
+    run: async ({ subject, append }, lane) =>
+      void (await lane.store.erase(subject, { append, allowUnknown: true })),
     apply: (state, { subject, append = [] }) =>
       withEvents(
         { ...state, erased: [...state.erased, subject] },

@@ -16,7 +16,7 @@ import { membersOf } from './members.mjs'
 import { writeNote } from './notes.mjs'
 import { operatorOf } from './operator.mjs'
 import { assertNoPlaintextInError } from './plaintext.mjs'
-import schemas, { personal } from './schemas.mjs'
+import schemas, { clear, personal } from './schemas.mjs'
 import { startTable } from './table.mjs'
 import { trafficOf } from './traffic.mjs'
 
@@ -78,7 +78,13 @@ async function request(url, { body, ...options }) {
 async function open(given, journal) {
   const vault = await Store.open(given.vault, given.vaultOptions)
   // A process that is only a server has the declaration from its schemas alone.
-  const encryption = { keys: given.masterRing, vault, ...(given.lanes.length > 0 && { personal }) }
+  const encryption = {
+    keys: given.masterRing,
+    vault,
+    vaultIsBackedUp: true,
+    clear,
+    ...(given.lanes.length > 0 && { personal }),
+  }
   if (given.folder === undefined) {
     const options = { token: given.adminToken, encryption, schemas }
     const store = await despiteOutages(() => Store.connect(given.url, options))

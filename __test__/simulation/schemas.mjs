@@ -5,8 +5,7 @@ const anything = z.unknown()
 const text = z.string().optional()
 const quoting = z.string({ error: ({ input }) => `${input} is no address` })
 
-// biome-ignore lint/style/noDefaultExport: a server reads this export
-export default {
+const schemas = {
   // The default makes the schema change every payload, which must not round the long number beside it.
   registered: z
     .object({ number: z.number(), name: text, plan: z.string().default('free') })
@@ -27,11 +26,23 @@ export default {
   ),
 }
 
+// biome-ignore lint/style/noDefaultExport: a server reads this export
+export default schemas
+
 /** Lanes encrypt these events one by one, with the option `encrypt`. */
 export const encrypted = ['moved']
 
+const clearTags = ['*']
+
 export const personal = {
-  billed: { subject: 'metadata.customer', except: ['floor'], searchable: ['address'] },
-  joined: { subject: 'entity', searchable: ['email'] },
-  readdressed: { subject: 'payload.member', except: ['member'], searchable: ['email', 'previous'] },
+  billed: { subject: 'metadata.customer', except: ['floor'], searchable: ['address'], clearTags },
+  joined: { subject: 'entity', searchable: ['email'], clearTags },
+  readdressed: {
+    subject: 'payload.member',
+    except: ['member'],
+    searchable: ['email', 'previous'],
+    clearTags,
+  },
 }
+
+export const clear = Object.keys(schemas).filter((fact) => !(fact in personal))

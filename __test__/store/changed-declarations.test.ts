@@ -14,7 +14,7 @@ import {
   testOfWriter,
 } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 
 const fact = 'registered'
@@ -152,7 +152,7 @@ describe('a field that was clear', () => {
     const store = await open(SEARCHABLE)
     await store.append(ADA)
     await expect(store.query(match).count()).rejects.toThrow(/no entry in the blind index/)
-    await expectRefusedEverywhere(await open(CLEAR))
+    await expect((await open(CLEAR)).query(match).count()).rejects.toThrow(/cannot be searched/)
   })
 
   test('cannot be encrypted while a retention rule filters on it', async () => {
@@ -167,19 +167,16 @@ describe('a field that was clear', () => {
     expect(await store.append(ADA)).toMatchObject({ count: 1 })
   })
 
-  test.each([1, 1500])(
-    'stays usable after a rollback, if %i newer events lack it',
-    async (count) => {
-      const open = await releases()
-      await (await open(CLEAR)).append(ADA)
-      await (await open(SECRET)).append(Array(count).fill(OTHER))
-      const store = await open(CLEAR)
-      await expect(store.append(ADA, { unless: { match } })).rejects.toMatchObject(FAILED)
-      expect(await store.load(counter, [match])).toMatchObject({ state: 1 })
-      await (await open({})).append(ADA)
-      await expectRefusedEverywhere(await open(CLEAR))
-    },
-  )
+  test('stays protected after a rollback, although no newer event has it', async () => {
+    const open = await releases()
+    await (await open(CLEAR)).append(ADA)
+    await open(SECRET)
+    const store = await open(CLEAR)
+    await expect(store.append(ADA, { unless: { match } })).rejects.toThrow(MISSES)
+    await store.append({ ...ADA, encrypt: { subject: ADA.entity, except: ['handle'] } })
+    expect(Buffer.from((await store.event(1))?.bytes() ?? 'ada').includes('ada')).toBe(false)
+    await expectRefusedEverywhere(store)
+  })
 
   test('is refused after a rollback if it was renamed, and then encrypted under its new name', async () => {
     const open = await releases()
@@ -393,7 +390,7 @@ describe('encrypted values that the first check could not see', () => {
       await keyless.undelete(id as string)
       return declare.call(this, request)
     })
-    const encryption = { keys, vault, personal: CLEAR }
+    const encryption = { keys, vault, vaultIsBackedUp: true, personal: CLEAR }
     await using client = await Store.connect(url, { token: TOKENS.admin, encryption } as never)
     await expectRefused(client)
   })
@@ -404,7 +401,7 @@ describe('encrypted values that the first check could not see', () => {
     const open = (personal: object) =>
       Store.open(temporaryFolder(), {
         journal: journal.way(),
-        encryption: { keys, vault, personal },
+        encryption: { keys, vault, vaultIsBackedUp: true, personal },
       } as never)
     await using failing = await open(SECRET)
     await failing.append(ADA)
@@ -487,24 +484,25 @@ test('stopEncrypting() changes nothing for a field that was added or renamed in 
 })
 
 describe('a changed subject', () => {
-  allowWarnings('TETRALOG_STILL_READABLE', 'TETRALOG_SUBJECT')
+  allowWarnings('TETRALOG_STILL_READABLE')
   const [BY_ORDER, BY_CUSTOMER] = ['entity', 'payload.customer'].map((subject) => ({
     shipped: { subject },
   }))
   const shipped = (entity: string) => ({ entity, fact: 'shipped', payload: { customer: 'c' } })
 
-  test('stays in force when the older release starts again, which is told so', async () => {
+  test('stays in force when the older release starts again, unless its event lacks that subject', async () => {
     const open = await releases()
     await (await open(BY_ORDER)).append(shipped('order:1'))
     await open(BY_CUSTOMER)
-    // Over a connection, the server of the test warns too.
-    const warnings = new Set(await warningsOf('TETRALOG_DECLARATION', () => open(BY_ORDER)))
-    expect([...warnings]).toEqual([
-      expect.stringContaining("a newer declaration has the subject 'payload.customer'"),
+    const older = await open(BY_ORDER)
+    await older.append([shipped('order:2'), { ...shipped('order:3'), payload: {} }])
+    expect(await older.query({}).after(0).toArray()).toMatchObject([
+      { subject: 'c' },
+      { subject: 'order:3' },
     ])
     const job = await open({})
-    await job.append(shipped('order:2'))
-    expect((await job.event(1))?.subject).toBe('c')
+    await job.append(shipped('order:4'))
+    expect((await job.event(3))?.subject).toBe('c')
     expect(await job.erase('c')).toMatchObject({ readableEvents: [{ position: 0 }] })
   })
 

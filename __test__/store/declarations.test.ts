@@ -51,7 +51,7 @@ describe('a process that does not declare a fact', () => {
 
   test('is refused filters that cannot match, and warned of those that may mean other facts', async () => {
     const open = await releases()
-    await open({ placed: { ...STRICT.placed, searchable: ['phone'] } })
+    await open({ placed: { ...STRICT.placed, searchable: ['phone'] } }, { clear: ['other'] })
     const store = await open()
     await store.append({ entity: 'e', fact: 'other', payload: { address: 'x' } })
     const match = { fact, payload: { phone: '555' } }
@@ -68,22 +68,21 @@ describe('a process that does not declare a fact', () => {
   test('keeps protecting a field after an outdated process has started again, until that is made explicit', async () => {
     const open = await releases()
     for (const personal of [LOOSE, STRICT]) await open(personal)
-    expect((await warningsOf('TETRALOG_DECLARATION', () => open(LOOSE)))[0]).toMatch(
-      /leaves 'phone'/,
-    )
+    await (await open(LOOSE)).append(order('a'))
     const store = await open({})
     await store.append(order('a'))
-    expect((await store.event(0))?.text()).not.toContain('phone')
+    for await (const event of store.all()) expect(event.text()).not.toContain('phone')
 
     await store.stopEncrypting(fact)
+    allowWarnings('TETRALOG_DECLARATION')
     await open(LOOSE)
     const later = await open({})
     await later.append(order('a'))
-    expect((await later.event(1))?.text()).toContain('phone')
+    expect((await later.event(2))?.text()).toContain('phone')
   })
 
   test('stores plaintext only after stopEncrypting()', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await expect((await open(STRICT)).stopEncrypting(fact)).rejects.toThrow(/still declares/)
     const store = await open()
@@ -93,7 +92,6 @@ describe('a process that does not declare a fact', () => {
     const count = () => store.query({ fact, payload: { phone: '555' } }).count()
     expect(await count()).toBe(1)
     expect(await (await open({})).erase('a')).toEqual(erasure(0, 'undeclared', 'unknownSubject'))
-    allowWarnings('TETRALOG_STILL_READABLE')
     expect(await (await open(STRICT)).erase('a')).toMatchObject({ readable: 1 })
   })
 
@@ -180,14 +178,14 @@ describe('erase()', () => {
   })
 
   test('does not list the events of others because a subject was once declared wrongly', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await open({ placed: { subject: 'payload.agent' } })
     const store = await open(STRICT)
     await store.append(order('a', { agent: 'b' }))
     expect(await store.erase('b')).toEqual(erasure(0, 'formerSubject', 'unknownSubject'))
     await (await open()).stopEncrypting(fact)
-    expect(await (await open(STRICT)).erase('b')).toEqual(erasure(0))
+    expect(await (await open(STRICT)).erase('b')).toEqual(erasure(0, 'unknownSubject'))
   })
 
   test('skips what the writer has checked, and what an earlier erasure has read', async () => {
@@ -203,7 +201,7 @@ describe('erase()', () => {
   })
 
   test('finds plaintext that was deleted during an earlier erasure, and is back', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await (await open()).append(order('a'))
     const store = await open(STRICT)
@@ -258,10 +256,9 @@ describe('a renamed field', () => {
   test('is found in the clear under its new name, by queries and consumers, and is not reported', async () => {
     const open = await releases()
     const schemas = { placed: z.object({ client: z.string(), amount: z.number() }) }
-    await (await open({ placed: { subject, except: ['customer', 'cents'] } })).append([
-      order('a', { cents: 5 }),
-      { entity: 'e', fact: 'other', payload: { cents: 5 } },
-    ])
+    await (
+      await open({ placed: { subject, except: ['customer', 'cents'] } }, { clear: ['other'] })
+    ).append([order('a', { cents: 5 }), { entity: 'e', fact: 'other', payload: { cents: 5 } }])
     const renamed = {
       placed: {
         subject: 'payload.client',

@@ -245,7 +245,10 @@ test('only the states in memory that have an erased key are dropped for it', asy
 
 /** Opens a store in which a rule has spared nothing for the snapshots of two entities, as in earlier releases. */
 async function withSoleHolders() {
-  const [path, encryption] = [temporaryFolder(), { keys, vault: await memoryVault() }]
+  const [path, encryption] = [
+    temporaryFolder(),
+    { keys, vault: await memoryVault(), vaultIsBackedUp: true },
+  ]
   const earlier = await Store.open(path, { encryption })
   await earlier.append([...SHARED, ...credits(20, 'courier', 'courier')])
   for (const entity of ['account', 'courier']) await snapshot(earlier, count, entity)

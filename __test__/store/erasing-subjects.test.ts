@@ -18,7 +18,7 @@ const ERASED = { entity: 'ada', fact: 'erased' }
 
 describe('the option append of erase()', () => {
   test('is stored once the subject is erased, and only once', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const { store } = await declaringStore()
     await store.append(registered('ada', ADA))
     const seen: unknown[] = []
@@ -63,7 +63,7 @@ describe('the option append of erase()', () => {
   })
 
   test('may have a schema that answers later', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const validate = async (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
     const schemas = { erased: { '~standard': { version: 1, vendor: 'test', validate } } } as const
     const { store, vault } = await encryptingStore({ schemas })

@@ -90,7 +90,7 @@ testOfWriter('a node of the vault catches up with its journal', async () => {
 })
 
 test('a tag that is imported from another vault, or forged, erases nobody and holds up no reader', async () => {
-  allowWarnings('TETRALOG_SUBJECT')
+  allowWarnings('TETRALOG_STILL_READABLE')
   const [{ store: source }, { store }] = [await encryptingStore(), await encryptingStore()]
   const file = join(temporaryFolder(), 'events.ndjson')
   await source.erase('ada', { append: RECORD })

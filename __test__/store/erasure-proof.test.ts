@@ -233,7 +233,7 @@ describe('a bucket', { tags: 'slow' }, () => {
 
 test("a consumer's plaintext error and its dead letter are reasons", async () => {
   const open = await releases()
-  await (await open(BY_ENTITY)).append(shipped('a'))
+  await (await open({})).append({ ...shipped('a'), encrypt: { subject: 'a' } })
   const keyless = await open()
   await keyless.consumers.create('mailer', {}, { from: 'start' })
   const [{ lease = '' } = {}] = await keyless.consumers.receive('mailer')

@@ -43,15 +43,16 @@ test('the export of a whole store names what it lacks', async () => {
   expect(await tetralog(['export', path, '--entity', 'b'])).toMatchObject({ code: 0, stderr: '' })
 })
 
-test("the export of a subject names the other facts of the subject's entity, unless it has a match", async () => {
+test("the export of a subject has the subject's own entity, without what is about others", async () => {
   const { store } = await declaringStore()
-  await store.append([registered('ada', 'a'), registered('bob', 'b'), ...eventsOf('ada', 2)])
-  const warnings = await warningsOf('TETRALOG_EVENTS_LEFT_OUT', async () => {
-    await store.export(newFile(), { subject: 'bob' })
-    await store.export(newFile(), { subject: 'ada', match: {} })
-    await store.export(newFile(), { subject: 'ada' })
-  })
-  expect(warnings).toEqual([expect.stringContaining("'f0', 'f1'")])
+  const shipped = { entity: 'ada', fact: 'shipped', payload: { customer: 'bob' } }
+  await store.append([
+    registered('ada', 'a'),
+    shipped,
+    ...eventsOf('ada', 2),
+    ...eventsOf('bob', 1),
+  ])
+  expect(await store.export(newFile(), { subject: 'ada' })).toMatchObject({ events: 3 })
 })
 
 test.skipIf(process.platform === 'win32').each([

@@ -46,7 +46,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
     ['a plain event', JOB],
     ["another person's event", secretOf('bob', 1, 'job')],
   ])('at %s is destroyed with the person whom it quotes', { tags: 'slow' }, async (_, job) => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path, vault } = await encryptingStore()
     await store.append([secretOf('ada', ADA), job])
     await store.erase('earlier')
@@ -65,7 +65,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('outlives the erasure of others if it used only the data of its own subject', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const { store } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
     await run(store, async () => {
@@ -80,7 +80,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('is in the warning, and lasts until any erasure, if nothing was decrypted', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path } = await encryptingStore()
     await store.append(JOB)
     const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
@@ -95,7 +95,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('shows what cannot be personal, also without the keys', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
     const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
@@ -281,7 +281,7 @@ test.each([
 test('erase() warns of a plaintext message for an event of its subject, until that is skipped', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_SUBJECT')
+  allowWarnings('TETRALOG_STILL_READABLE')
   const { store: first, path, open } = await encryptingStore()
   await first.append(secretOf('ada', ADA, 'job'))
   await first.close()
@@ -290,7 +290,7 @@ test('erase() warns of a plaintext message for an event of its subject, until th
   await keyless.close()
   const store = await open()
   const erase = (subject: string) =>
-    warningsOf('TETRALOG_STILL_READABLE', () => store.erase(subject))
+    warningsOf('TETRALOG_STILL_READABLE', () => store.erase(subject, { allowUnknown: true }))
   expect(await erase('bob')).toEqual([])
   expect(await erase('ada')).toEqual([expect.stringContaining("'c' at position 0")])
   await store.consumers.skip('c', 'job')

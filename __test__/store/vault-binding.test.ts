@@ -17,7 +17,7 @@ import {
   secretOf,
   withEmail,
 } from '../helpers/encryption.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { openStore, temporaryFolder, withQuickVault } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
@@ -37,7 +37,7 @@ const open = (path: string, vault: Store, more: object = {}, ring = keys) =>
   openStore(path, { encryption: { keys: ring, vault }, ...more })
 
 async function connect(url: string, options: object): Promise<Store> {
-  const store = await Store.connect(url, options)
+  const store = await Store.connect(url, withQuickVault(options))
   stores.add(store)
   return store
 }
@@ -240,7 +240,7 @@ describe('acceptVault()', () => {
   })
 
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
-    allowWarnings('TETRALOG_VAULT', 'TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_VAULT', 'TETRALOG_STILL_READABLE')
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
     const declaring = (one: Store) =>
       openStore(path, { encryption: { keys, vault: one, personal } } as never)
@@ -339,7 +339,7 @@ describe('a limited token', () => {
   })
 
   test('of the store erases only its own people, and is refused before the first step', async () => {
-    allowWarnings('TETRALOG_SUBJECT')
+    allowWarnings('TETRALOG_STILL_READABLE')
     const [vault, own] = [await memoryVault(), await memoryVault()]
     const store = await open(temporaryFolder(), vault)
     const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })

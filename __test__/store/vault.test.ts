@@ -179,7 +179,10 @@ describe('master keys', () => {
 test('a store cannot be its own vault', async () => {
   const path = temporaryFolder()
   const vault = await openStore(path, { shared: true })
-  const opening = Store.open(path, { shared: true, encryption: { keys, vault } })
+  const opening = Store.open(path, {
+    shared: true,
+    encryption: { keys, vault, vaultIsBackedUp: true },
+  })
   await expect(opening).rejects.toMatchObject({ argument: 'options.encryption.vault' })
 })
 
@@ -187,7 +190,9 @@ test('no file, backup, export or journal has plaintext or a key, and an erasure 
   allowWarnings('TETRALOG_VAULT')
   const [vaultPath, backup, journal] = [temporaryFolder(), temporaryFolder(), new MemoryJournal()]
   const vault = await openStore(vaultPath)
-  const { store, folder } = await nodeOf(journal, { encryption: { keys, vault } })
+  const { store, folder } = await nodeOf(journal, {
+    encryption: { keys, vault, vaultIsBackedUp: true },
+  })
   const clear = { subject: 'a', except: ['clear'] }
   await store.append([
     secretOf('a', 'Lovelace'),
@@ -415,7 +420,7 @@ test('a subscription and a projection outlast an outage of the vault', {
 })
 
 test('a store that cannot follow its vault warns, and learns of erasures once it can', async () => {
-  allowWarnings('TETRALOG_SUBJECT')
+  allowWarnings('TETRALOG_STILL_READABLE')
   shrinkTimeouts({ longWait: 0 })
   const vault = await memoryVault()
   const [store, other] = [await storeWith(vault), await storeWith(vault)]

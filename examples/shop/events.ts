@@ -30,5 +30,8 @@ export const personal = {
   placed: { subject: 'payload.customer', except: ['customer', 'item', 'quantity'] },
 } as const satisfies Personal
 
+/** The other facts with a payload. The store refuses any that is in neither list, so nobody can forget to decide. */
+export const clear = ['delivered', 'reserved', 'released', 'rejected']
+
 /** With the declaration in the type, code that reads an address without checking `erased` does not compile. */
 export type ShopEvent = WithPersonal<ItemEvent | OrderEvent | CustomerEvent, typeof personal>

@@ -1,7 +1,7 @@
 // One node of the shop, with a copy of the store of its own. All are alike, and each could be on another machine.
 import { type Journal, Store } from 'tetralog'
 import { directoryJournal } from './directory-journal.js'
-import { personal, type ShopEvent } from './events.js'
+import { clear, personal, type ShopEvent } from './events.js'
 import { mailAnswers } from './mails.js'
 import { openShop, type ShopSettings } from './service.js'
 
@@ -29,11 +29,12 @@ if (!process.connected) process.exit() // cluster.ts has ended while this module
 const toStop = new Promise((resolve) => process.on('disconnect', resolve).on('SIGTERM', resolve))
 
 const settings = JSON.parse(process.env.SHOP_NODE as string) as NodeSettings
-// On several machines the vault would be a server, or a node of another journal.
+// To keep the example short, the nodes share the vault's directory and claim that it is backed up. In production it would be a
+// server with a bucket, or a node of another journal.
 const vault = await Store.open(settings.vault, { shared: true })
 const store = await Store.open<ShopEvent>(settings.path, {
   journal: await journalOf(settings),
-  encryption: { keys: { env: 'SHOP_KEYS' }, vault, personal },
+  encryption: { keys: { env: 'SHOP_KEYS' }, vault, vaultIsBackedUp: true, personal, clear },
 })
 await mailAnswers(store, settings.outbox)
 const shop = await openShop(store, settings)

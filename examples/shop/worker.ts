@@ -2,7 +2,7 @@
 
 import cluster from 'node:cluster'
 import { Store } from 'tetralog'
-import { personal, type ShopEvent } from './events.js'
+import { clear, personal, type ShopEvent } from './events.js'
 import { mailAnswers } from './mails.js'
 import { openShop, type ShopSettings } from './service.js'
 
@@ -11,7 +11,7 @@ const toStop = new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTER
 const path = process.env.SHOP_STORE as string
 const sharing = { shared: true, lockTimeoutMs: 30_000 }
 const vault = await Store.open(`${path}-vault`, sharing)
-const encryption = { keys: { env: 'SHOP_KEYS' }, vault, personal }
+const encryption = { keys: { env: 'SHOP_KEYS' }, vault, personal, clear }
 const store = await Store.open<ShopEvent>(path, { ...sharing, encryption })
 await mailAnswers(store, process.env.SHOP_OUTBOX as string)
 const shop = await openShop(store, JSON.parse(process.env.SHOP_WORKER as string) as ShopSettings)

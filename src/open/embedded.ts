@@ -80,7 +80,7 @@ export async function openDirectory(
   // The backup starts first, because a node may compact while it catches up, and that must reach the bucket.
   if (!options.readOnly) await beginBackup(context, options.bucket, signal)
   if (node !== undefined) await becomeNode(context, node, options)
-  if (!options.readOnly) await context.declaration.undeletions.recover()
+  if (!options.readOnly) await context.declaration.recover()
   return context
 }
 

@@ -5,15 +5,18 @@ import { isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { checkSecret, keyRing, readSecret } from '../base/secrets.js'
-import { readFields } from '../base/validate/options.js'
+import { boolean, type Fields, readFields } from '../base/validate/options.js'
 import { suggest } from '../base/validate/suggestion.js'
 import { recordOwnDeclaration } from '../features/encryption/declaring.js'
 import { VaultGate } from '../features/encryption/gate.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
-import { watchForMistypedFacts } from '../features/encryption/mistyped-facts.js'
 import { BlindIndexSearch } from '../features/encryption/search.js'
 import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
-import { warnIfInMemory } from '../features/encryption/vault-warnings.js'
+import {
+  refuseLessDurable,
+  type Survival,
+  survivalOf,
+} from '../features/encryption/vault-durability.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { readBucketRecord } from '../log/bucket-record.js'
 import { closeStore } from '../log/close.js'
@@ -21,6 +24,7 @@ import { memberPath } from '../log/codec/json.js'
 import type { StoreContext } from '../log/context.js'
 import type { DeclarationHistory } from '../log/personal/read/declaration-history.js'
 import {
+  checkClearFacts,
   checkDeclarations,
   type Declarations,
   fieldLists,
@@ -31,6 +35,7 @@ import type { BucketSettings } from './bucket/options.js'
 import { serveVaultUploads } from './bucket/vault-uploads.js'
 
 const ARGUMENT = 'options.encryption'
+const KEYS = ['keys', 'vault', 'personal', 'clear', 'vaultIsBackedUp'] as const
 
 /** Returns the context of a value if it is a `Store`. */
 type ContextOf = (value: unknown) => StoreContext | undefined
@@ -40,6 +45,8 @@ interface EncryptingOptions {
   readonly schemas?: PayloadSchemas | undefined
   readonly signal?: AbortSignal | undefined
   readonly bucket?: BucketSettings | undefined
+  readonly node?: unknown
+  readonly readOnly?: boolean | undefined
 }
 
 /**
@@ -55,15 +62,28 @@ export function openEncrypting<O extends EncryptingOptions>(
   if (options.encryption === undefined) return open(options)
   const { encryption, ...others } = options
   const opening = async (): Promise<StoreContext> => {
-    const { personal } = isRecord(encryption) ? (encryption as { personal?: unknown }) : {}
+    const {
+      personal,
+      clear,
+      vaultIsBackedUp = false,
+    } = (isRecord(encryption) ? encryption : {}) as Fields<(typeof KEYS)[number]>
     const declared =
       personal === undefined ? new Map() : checkDeclarations(personal, `${ARGUMENT}.personal`)
+    const clearFacts = checkClearFacts(clear, `${ARGUMENT}.clear`, declared)
+    const isBackedUp = boolean(vaultIsBackedUp, `${ARGUMENT}.vaultIsBackedUp`)
     refuseUnknownFacts(declared, options.schemas)
     const vault = await unlessAborted(
       vaultOf(encryption, path, contextOf, ARGUMENT),
       options.signal,
     )
     const { bucket } = options
+    // A process that creates no keys can lose none.
+    const checkVault = (store: Survival, mayAppend: boolean): void => {
+      if (mayAppend && vault.mayWrite && !isBackedUp) refuseLessDurable(vault.store, store)
+    }
+    // The options are checked before any file is created. Only an open store knows the settings of another writer.
+    const hasCopy = bucket !== undefined || options.node !== undefined
+    checkVault({ isOnDisk: path !== undefined, hasCopy }, !options.readOnly)
     if (bucket !== undefined) await refusePrefixOfVault(bucket, vault.store)
     const channel = bucket && serveVaultUploads(vault.store)
     const withChannel = channel && { bucket: { ...bucket, vaultChannel: channel.name } }
@@ -73,7 +93,14 @@ export function openEncrypting<O extends EncryptingOptions>(
     })
     store.shutdown.onClosed = channel?.close
     try {
-      await unlessAborted(attachVault(store, vault, declared), options.signal)
+      checkVault(survivalOf(store), !store.info.readOnly && !store.hasReadToken)
+      const attaching = attachVault(
+        store,
+        vault,
+        personal === undefined ? undefined : declared,
+        clearFacts,
+      )
+      await unlessAborted(attaching, options.signal)
       return store
     } catch (error) {
       await closeStore(store).catch(() => {})
@@ -105,7 +132,7 @@ export async function vaultOf(
 ): Promise<Vault> {
   // Any other value may be the keys themselves, so the message must not quote it.
   if (!isRecord(options)) throw invalidArgument(argument, 'must be an object like { keys, vault }')
-  const fields = readFields(options, argument, ['keys', 'vault', 'personal'])
+  const fields = readFields(options, argument, KEYS)
   const secret = checkSecret(fields.keys, `${argument}.keys`)
   const store = contextOf(fields.vault)
   if (store === undefined) {
@@ -164,9 +191,11 @@ function verifiedFacts(
 async function attachVault(
   store: StoreContext,
   vault: Vault,
-  declared: Declarations,
+  given: Declarations | undefined,
+  clear: readonly string[],
 ): Promise<void> {
   refuseOwnVault(store, vault)
+  const declared: Declarations = given ?? new Map()
   const { session, queue, recentStates, durability } = store
   const { declarations } = queue
   const verified = verifiedFacts(declared, queue.schemas, declarations.history)
@@ -176,13 +205,12 @@ async function attachVault(
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
   const search = new BlindIndexSearch(store, keys)
   session.keys = keys
-  declarations.setOwn(declared, search)
+  declarations.setOwn(declared, clear, search)
   queue.encryptWith({
     keys,
     isVerified: (fact) => verified.has(fact),
     isLimited: store.isLimited === true,
   })
-  watchForMistypedFacts(store)
   keys.onErased((key) => recentStates.deleteWith(key))
   await gate.verify()
   const loadIndexKey = async (): Promise<void> => {
@@ -192,6 +220,5 @@ async function attachVault(
   // If this fails, the first call that needs the key reports it, and loads it again.
   declarations.watch(() => void loadIndexKey().catch(() => {}))
   await loadIndexKey()
-  await recordOwnDeclaration(store)
-  warnIfInMemory(store, vault.store)
+  await recordOwnDeclaration(store, given !== undefined)
 }

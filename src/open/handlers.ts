@@ -19,6 +19,7 @@ import { bindVault, readBinding, replaceBinding } from '../features/encryption/b
 import * as bindingCalls from '../features/encryption/calls.js'
 import * as declarationCalls from '../features/encryption/declaration-calls.js'
 import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
+import * as leftovers from '../features/encryption/leftovers.js'
 import * as tableCalls from '../features/external-projections/calls.js'
 import { readChanges } from '../features/external-projections/changes.js'
 import { notePartial } from '../features/external-projections/records.js'
@@ -165,6 +166,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(declarationCalls.ADD_ENCRYPTED_RANGES, ({ declaration }, found) =>
     declaration.ranges.add(found),
   ),
+
+  handle(leftovers.READ_SET_ASIDE, leftovers.setAsideHere),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

@@ -197,13 +197,14 @@ export class RpcConnection implements Receiver {
         return this.#channel.authenticate(records)
       }
       if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
-      const { session, isLimited, limits } = this.#options.context
+      const { session, isLimited, limits, path } = this.#options.context
       const { seen } = handshakeRequest
       const hasDiverged = seen !== undefined && !(await reachSeen(session, seen, isLimited))
       const peer = {
         version: PROTOCOL,
         right,
         isLimited,
+        ...(path === undefined && { isInMemory: true as const }),
         limits: limits?.digest,
         status: this.#status.current(),
         node: session.health.node,

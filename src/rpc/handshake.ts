@@ -69,6 +69,8 @@ export interface HandshakeResponse {
   readonly right: Permission
   /** Whether the client's token is limited to some events. */
   readonly isLimited?: boolean | undefined
+  /** Set if the store has no directory. */
+  readonly isInMemory?: true | undefined
   /** A digest of the token's limits. */
   readonly limits?: string | undefined
   readonly status: LogStatus & { readonly info: string }

@@ -6,7 +6,11 @@ import { invalidArgument, withArgumentNamed } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
 import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { checkDeclarations, type Declarations } from '../log/personal/read/declarations.js'
+import {
+  checkClearFacts,
+  checkDeclarations,
+  type Declarations,
+} from '../log/personal/read/declarations.js'
 
 const LOADING_MS = 30_000
 
@@ -28,6 +32,7 @@ interface Exports {
   readonly default?: object
   readonly encrypted?: unknown
   readonly personal?: unknown
+  readonly clear?: unknown
 }
 
 /** A module that was compiled to CommonJS has all its exports inside the default one, and the compiler's mark beside them. */
@@ -54,15 +59,16 @@ export async function loadSchemas(
     throw refused(`which cannot be loaded: ${messageOf(error)}${advice}`)
   })
   if (module === undefined) throw refused(`which has not loaded in ${LOADING_MS / 1000} seconds`)
-  const { default: byFact, encrypted = [], personal } = exportsOf(module)
+  const { default: byFact, encrypted = [], personal, clear } = exportsOf(module)
   const example = "write 'export default { placed: schema }'"
   if (byFact === undefined) throw refused(`which has no default export: ${example}`)
   let schemas: PayloadSchemas
   try {
-    const declared = personal === undefined ? [] : checkDeclarations(personal, 'personal')
+    const declared = personal === undefined ? new Map() : checkDeclarations(personal, 'personal')
     schemas = new PayloadSchemas(byFact, {
       encrypted: new Set(Array.isArray(encrypted) ? encrypted : []),
       personal: new Map([...declared, ...(ofStore ?? [])]),
+      clear: checkClearFacts(clear, 'clear', declared),
     })
   } catch (error) {
     const exportOf = (argument: string): string => argument.replace('options.schemas', 'default')

@@ -101,6 +101,18 @@ export interface EncryptionOptions<P = never> {
    * the declaration, and applies it to processes that do not declare a fact themselves, until {@link Store.stopEncrypting}.
    */
   readonly personal?: P | undefined
+  /**
+   * Declares the facts whose payloads hold no personal data, as names or as prefixes such as `'stock.*'`. A store with
+   * personal facts rejects the payload of any other fact, unless it had that fact in the clear before its declaration.
+   * The store remembers the list, and applies it to all writers.
+   */
+  readonly clear?: readonly string[] | undefined
+  /**
+   * Accepts a vault that is less durable than the store, because you back it up in another way. Otherwise opening
+   * rejects a vault in memory for a store on disk, and a vault without a bucket or journal for a store that has one.
+   * Default: `false`.
+   */
+  readonly vaultIsBackedUp?: boolean | undefined
 }
 
 /** The result of {@link Store.erase}. */
@@ -111,7 +123,7 @@ export interface Erased {
   readonly keys: number
   /**
    * Whether the store has checked that no payload of a declared fact is left readable for these subjects: in its events,
-   * its saved states, its consumers, its files and its bucket. It cannot check names, tags, metadata, clear fields, other facts,
+   * its saved states, its consumers, its files, its bucket and its journal. It cannot check names, metadata, whatever you have declared as clear,
    * other nodes, or copies that you have made, such as your own snapshots of entities other than the subjects.
    */
   readonly complete: boolean
@@ -153,12 +165,13 @@ export interface ErasureReason {
    * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
    * - `'needsCompaction'`: the files of the store or the vault still have removed data.
    * - `'bucket'`: the bucket of the store or the vault still has purged data.
+   * - `'setAside'`: the folder `damaged/` or `torn/` of the store or the vault has files that may have the data.
    * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
    * - `'deadLetters'`: a dead letter keeps the events in `append` from a consumer.
    * - `'tables'`: the tables of a SQL projection have not followed this erasure, or an earlier deletion or erasure.
    * - `'unknownSubject'`: a subject never had a key or an event, so it may be mistyped.
    * - `'unrecorded'`: the store is read-only, so it would accept an older vault that still has the keys.
-   * - `'undeclared'`: no fact is declared as personal, so there was nothing to check against.
+   * - `'undeclared'`: no fact is declared as personal, or a subject's entity has plaintext of a fact that is not declared at all.
    * - `'limitedToken'`: the token may not see everything that has to be checked.
    * - `'unchecked'`: a check has failed.
    */
@@ -170,6 +183,7 @@ export interface ErasureReason {
     | 'unreadableStates'
     | 'needsCompaction'
     | 'bucket'
+    | 'setAside'
     | 'errorMessages'
     | 'deadLetters'
     | 'tables'
@@ -180,7 +194,7 @@ export interface ErasureReason {
     | 'unchecked'
   /** What is left, and what to do about it. */
   readonly message: string
-  /** Up to 10,000 of the events concerned, for the first three codes. Only those of `'readable'` are surely the subjects'. */
+  /** Up to 10,000 of the events concerned, for the first three codes and `'undeclared'`. Only those of `'readable'` are surely the subjects'. */
   readonly events?: readonly ReadableEvent[]
 }
 
@@ -205,6 +219,11 @@ export interface EraseOptions<E extends EventType = EventType> {
    * erased, and only once even if you repeat the call.
    */
   readonly append?: OneOrMore<NewEvent<E>> | undefined
+  /**
+   * Accepts subjects of which the store has never had personal data. Without it, they count as mistyped, and the erasure
+   * is not complete. Default: `false`.
+   */
+  readonly allowUnknown?: boolean | undefined
 }
 
 /** The options of {@link Store.acceptVault}. */

@@ -38,6 +38,12 @@ export interface PersonalFact {
    */
   readonly searchable?: StringList | undefined
   /**
+   * The tags that its events may have, as names or as prefixes such as `'order:*'`. Tags are never encrypted and survive
+   * an erasure, so any other tag is rejected. Default: none, or all if the store had such events with tags before its
+   * declaration.
+   */
+  readonly clearTags?: readonly string[] | undefined
+  /**
    * The former names of renamed fields, such as `{ email: 'mail' }`. Filters on the new name then match older events too.
    * It applies to the subject's field, and to those in `except` and `searchable`. The store remembers the names, and an
    * empty list makes it forget them.
@@ -151,9 +157,9 @@ type ValidFact<D, Field extends string> = {
     ? SubjectPath<Field> | IfWidened<Extract<D[K], string>> | readonly IfWidened<ItemOf<D[K]>>[]
     : K extends 'except' | 'searchable'
       ? readonly (Field | FormerName<D> | IfWidened<ItemOf<D[K]>>)[] | undefined
-      : K extends 'formerly'
-        ? PersonalFact['formerly']
-        : 'A fact is declared with subject, except, searchable and formerly.'
+      : K extends 'formerly' | 'clearTags'
+        ? PersonalFact[K]
+        : 'A fact is declared with subject, except, searchable, clearTags and formerly.'
 } & { readonly subject: unknown }
 
 type FormerName<D> = D extends { readonly formerly: infer Names }

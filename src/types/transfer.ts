@@ -86,10 +86,10 @@ export interface ExportOptions<E extends EventType = EventType> extends Transfer
   /** Exports only the events that match these filters or this query. Default: all events. */
   readonly match?: Match<E> | undefined
   /**
-   * Exports one person's data, decrypted: the events encrypted for this subject, and the subject's older unencrypted
-   * events of declared facts. Requires the store's option `encryption`.
+   * Exports one person's data, decrypted: the events encrypted for this subject, the subject's older unencrypted events
+   * of personal facts, and the other events of the entity with the subject's name. Requires the store's option `encryption`.
    *
-   * Subjects are not indexed, so in a large store also pass a `match` that names the personal facts. An explicit
+   * Subjects are not indexed, so in a large store also pass a `match` that names those facts and that entity. An explicit
    * `undefined` is rejected, because ignoring it would export everyone's events.
    */
   readonly subject?: string

@@ -33,9 +33,9 @@ type Version = keyof typeof VERSIONS
 const isRefusal = ({ code, reason, message = '' }: Failure): boolean =>
   code === 'ERR_CONDITION_FAILED' ||
   (code === 'ERR_KEY' && reason === 'erased') ||
-  /hold personal data|has the field 'phone' in the clear/.test(message)
+  /hold personal data|not told to keep|has the field 'phone' in the clear/.test(message)
 const isRecorded = (store: Store): boolean =>
-  contextOf(store, 'test').queue.declarations.revisionCode !== 0
+  contextOf(store, 'test').queue.declarations.history.stored !== undefined
 
 const ordersOf = (store: Store, customer: string): Promise<RecordedEvent[]> =>
   store.query({ fact: 'placed', payload: { customer } }).toArray()
@@ -74,6 +74,7 @@ class DeclarationsRun {
     const [{ world }, version] = [this, this.#running.get(machine) as Version]
     this.#isDeclared ||= isRecorded(store)
     world.repeat(200, () => this.#order(store))
+    world.repeat(700, () => this.#appendUndeclared(store))
     if (version === 'keyless') return
     void this.#consume(store)
     world.repeat(500, () => this.#ship(store))
@@ -99,6 +100,17 @@ class DeclarationsRun {
       { entity: customer, fact: 'reminded' },
     ]
     await this.world.attempt(`order ${customer}`, () => store.append(events), isRefusal)
+  }
+
+  /** No version declares this fact, so it must never be stored. */
+  async #appendUndeclared(store: Store): Promise<void> {
+    if (!this.#isDeclared || this.world.mode === 'nodes') return
+    const event = {
+      entity: this.#someone(),
+      fact: 'emailChanged',
+      payload: 'secret-undeclared-late.',
+    }
+    await this.world.attempt('undeclared', () => store.append(event), isRefusal)
   }
 
   /** The older version encrypts this for the parcel, so the customer's key does not reach it. */
@@ -150,7 +162,10 @@ class DeclarationsRun {
     const before = await ordersOf(store, entity)
     const parcels = await parcelsOf(store, entity)
     this.#erased.add(entity)
-    const result = await store.erase(entity, { append: { entity, fact: 'erased' } })
+    const result = await store.erase(entity, {
+      append: { entity, fact: 'erased' },
+      allowUnknown: true,
+    })
     if (result.complete !== (result.reasons === undefined))
       fail('complete contradicts the reasons', entity)
     // The older version may not have heard of the newer subject yet.
@@ -172,7 +187,7 @@ class DeclarationsRun {
   async #finishErasures(store: Store, machine: Machine): Promise<void> {
     await store.sync()
     const late = [...machine.secretsIn('')].find((secret) => /-late|@/.test(secret))
-    if (late) fail('a declared fact is stored as plaintext', late)
+    if (late) fail('plaintext is stored against the declaration', late)
     for (const person of this.#erased) {
       const { reasons = [] } = await this.#erase(store, person, 'newer')
       for (const { entity, id, members } of reasons.flatMap(({ events = [] }) => events))

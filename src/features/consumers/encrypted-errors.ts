@@ -10,7 +10,10 @@ import { within } from '../../base/loop/time.js'
 import { decryptBytes, encryptBytes } from '../../log/personal/codec/cipher.js'
 import type { DataKey, DataKeys, ErrorKey } from '../../log/personal/codec/envelope.js'
 import { combineUses, type HandlerAttempt } from '../../log/personal/read/key-use.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { keyOfEvent } from '../../log/read/event.js'
+import { admitsFact } from '../../log/read/patterns.js'
+import type { Session } from '../../log/read/session.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 /**
@@ -27,6 +30,8 @@ const NO_KEY =
   'The message was not saved, because it may quote personal data, and the vault gave no key for it. That needs write access to the vault, without limits.'
 export const WITHHELD =
   'The message was not saved, because it may quote the personal data of several people. Settle their events one by one to keep it.'
+const KEYLESS =
+  "The message was not saved, because it may quote personal data, and its sender has no keys to encrypt it. Look for it in that program's log."
 /** The cipher's associated data, which keeps a message from being decrypted as anything else. */
 const ASSOCIATED = 'error message'
 /** The limit for the message and the subject together. In base64, they then fit into a saved message. */
@@ -41,7 +46,22 @@ const messageKey = ({ bytes }: ErrorKey, own: DataKey | undefined): Uint8Array =
 
 /** Whether a saved message is encrypted, or is an explanation in place of one. */
 export const isProtected = (saved: string): boolean =>
-  saved.startsWith(ENCRYPTED) || [ERASED, FORMERLY_ERASED, NO_KEY, WITHHELD].includes(saved)
+  saved.startsWith(ENCRYPTED) ||
+  [ERASED, FORMERLY_ERASED, NO_KEY, WITHHELD, KEYLESS].includes(saved)
+
+/**
+ * Returns the form in which a consumer with these filters saves a message. It withholds plaintext if the consumer can
+ * receive personal facts, because no erasure would reach the copies in backups, restore points and journals.
+ */
+export function withoutPlaintext(
+  { personal }: Session,
+  filters: readonly CheckedFilter[],
+  message: string,
+): string {
+  if (personal === undefined || message === '' || isProtected(message)) return message
+  const mayReceive = (fact: string) => filters.some((filter) => admitsFact(filter, fact))
+  return [...personal.facts.keys()].some(mayReceive) ? KEYLESS : message
+}
 
 function encrypted(key: Uint8Array, own: DataKey | undefined, message: string): string {
   const subject = Buffer.from(own?.subject ?? '')

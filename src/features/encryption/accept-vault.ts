@@ -2,7 +2,9 @@
 // subjects whose keys that vault lacks.
 
 import { fromData } from '../../base/error-data.js'
+import { ERASURE_TAG } from '../../base/index-tags.js'
 import { boolean, readFields } from '../../base/validate/options.js'
+import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -10,7 +12,6 @@ import type { AcceptedVault } from '../../types/index.js'
 import { isSameBinding } from './binding-record.js'
 import { ACCEPT_VAULT, READ_BINDING } from './calls.js'
 import { inVault, refuseOwnVault, type Vault } from './vault.js'
-import { warnOfOlderVault } from './vault-warnings.js'
 
 export async function acceptVault(
   store: StoreContext,
@@ -57,4 +58,11 @@ async function bind(store: StoreContext, vault: Vault): Promise<void> {
   do previous = await writer.call(ACCEPT_VAULT, { previous, next })
   while (!isSameBinding(previous, next))
   if (isOlder) warnOfOlderVault()
+}
+
+function warnOfOlderVault(): void {
+  warn(
+    'TETRALOG_VAULT',
+    `acceptVault() has accepted an older copy of the vault, so anybody who was erased after that copy was made is readable again. Erase them again. The events that erase() has appended have the tag '${ERASURE_TAG}'.`,
+  )
 }

@@ -1,13 +1,18 @@
 // Declares the writer calls for a store's declaration of personal data.
+import type { StoredInClear } from '../../log/personal/read/clear-data.js'
 import type { FactField, FieldFindings } from '../../log/personal/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/personal/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { PositionRange } from './ranges.js'
 
 export const ARGUMENT = 'options.encryption.personal'
+export const CODE = 'TETRALOG_DECLARATION'
 
 export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>
+  /** The facts that are declared as clear. */
+  readonly clearFacts?: readonly string[]
+  readonly stored?: StoredInClear | undefined
   /** The history's `checkEpoch` when the check began that has found `clear`. */
   readonly checkEpoch?: number
 }

@@ -14,20 +14,25 @@ import { Task } from '../../base/loop/task.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import type { WriterContext } from '../../log/context.js'
 import { appendAsWriter } from '../../log/own-append.js'
-import type { DeclarationHistory, FactField } from '../../log/personal/read/declaration-history.js'
-import { checkDeclarations } from '../../log/personal/read/declarations.js'
+import { DECLARATION } from '../../log/personal/read/clear-data.js'
+import {
+  type DeclarationHistory,
+  type FactField,
+  LOST_HISTORY,
+} from '../../log/personal/read/declaration-history.js'
+import { checkClearFacts, checkDeclarations } from '../../log/personal/read/declarations.js'
 import { checkStrings } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
 import { deletionReading } from '../deletion/deletions.js'
-import { ARGUMENT, type DeclareRequest } from './declaration-calls.js'
+import { ARGUMENT, CODE, type DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
+import { mayHaveLostDeclaration } from './lost-declaration.js'
+import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted } from './tightening.js'
 import { Undeletions } from './undeletions.js'
 
-/** The addon looks for this name too, in `first_declaration()`. */
-export const DECLARATION = 'personal'
 /** Every client receives the history when it connects. */
 const MAX_BYTES = 1 << 20
 const RELOAD_MS = 100
@@ -38,7 +43,7 @@ export interface DeclaringContext {
 
 /**
  * Returns the stored history as JSON, or '' if there is none. A damaged history counts as none, because the store must
- * still open. The next process with a declaration records that declaration again.
+ * still open. See `lost-declaration.ts`.
  */
 export async function readDeclaration(state: StateLog): Promise<string> {
   const bytes = await state.get('node', DECLARATION).catch((error: unknown) => {
@@ -72,6 +77,36 @@ export class DeclarationRecord {
     if (this.#context().info.readOnly) this.#reloadWhileUnchecked()
   }
 
+  /** Call this when a writer has opened its directory, before it accepts appends. */
+  async recover(): Promise<void> {
+    await this.undeletions.recover()
+    const context = this.#context()
+    if (this.#history.text !== '') await this.#recordStored()
+    else if (await mayHaveLostDeclaration(context)) this.#publish(LOST_HISTORY)
+  }
+
+  /** Adds what is stored in the clear to the history of an earlier release. It resolves after the first attempt. */
+  async #recordStored(): Promise<void> {
+    const lacksStored = () => this.#history.inForce.size > 0 && this.#history.stored === undefined
+    if (!lacksStored()) return
+    const { session } = this.#context()
+    const text =
+      'The store has not recorded which facts it has in the clear, so it accepts undeclared ones. It will try again:'
+    const task = new Task({
+      keeps: 'nothing',
+      backoff: [1000, 600_000],
+      warning: { code: CODE, text },
+      listedIn: session.health.failingTasks,
+    })
+    const record = async (): Promise<number> => {
+      if (session.closed || !lacksStored()) task.stop()
+      else
+        await this.declare({ facts: {}, stored: await findStoredInClear(session, this.#history) })
+      return Number.POSITIVE_INFINITY
+    }
+    await record().catch((error: unknown) => void task.run(record, task.failed(error)))
+  }
+
   /** No writer tells a read-only store that a check has ended, and its filters wait for that. */
   #reloadWhileUnchecked(): void {
     const { session, queue } = this.#context()
@@ -91,28 +126,39 @@ export class DeclarationRecord {
   /** Passes the stored history to this thread's appends and reads, to the other threads, and to all clients. */
   reload(): Promise<void> {
     return this.#loading.run(async () => {
-      const { state, addon, queue } = this.#context()
-      const text = await readDeclaration(state)
+      const text = await readDeclaration(this.#context().state)
       // A history never becomes empty, except through damage.
       if (text === this.#history.text || text === '') return
-      addon.setDeclaration(text)
-      queue.declarations.setHistory(text)
+      this.#publish(text)
       for (const fact of this.ranges.enforcedAfter.keys())
         if (!this.#history.inForce.has(fact)) this.ranges.enforcedAfter.delete(fact)
     })
   }
 
-  async declare({ facts: given, checkEpoch, ...findings }: DeclareRequest): Promise<void> {
+  #publish(text: string): void {
+    const { addon, queue } = this.#context()
+    addon.setDeclaration(text)
+    queue.declarations.setHistory(text)
+  }
+
+  async declare(request: DeclareRequest): Promise<void> {
+    const { facts: given, clearFacts, stored: found, checkEpoch, ...findings } = request
     for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked', 'outdated'] as const) {
       const fields = findings[kind] ?? []
       if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
       for (const one of fields) checkStrings(one, kind)
     }
     const [facts, context] = [checkDeclarations(given, ARGUMENT), this.#context()]
+    const clear = checkClearFacts(clearFacts, 'clearFacts', facts)
+    const stored = found && {
+      facts: checkStrings(found.facts, 'stored'),
+      tagged: checkStrings(found.tagged, 'stored'),
+    }
     await this.#change(
       (history) =>
         history
           .declaring(facts)
+          .withClear(clear, stored)
           .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )

@@ -1,22 +1,25 @@
 // Records a process's declaration of personal data in the store, and implements `store.stopEncrypting()`.
 
+import { describe } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
+import { howToDeclare, type StoredInClear } from '../../log/personal/read/clear-data.js'
 import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
 import { clearNames } from '../../log/personal/read/declarations.js'
 import { newestPosition } from '../../log/read/session.js'
 import {
   ARGUMENT,
+  CODE,
   DECLARE_PERSONAL,
   ENCRYPT_DROPPED,
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
-import { CODE, warnOfNewerVersions } from './declaration-warnings.js'
 import { checkLateEvents, checkOvertakenAppends, without } from './late-events.js'
 import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
+import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
 import { fieldsChangedSince } from './undeletions.js'
 
@@ -30,23 +33,40 @@ interface Check {
 /**
  * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
  * disk is full or its journal is unavailable, so such a failure is only reported and retried. The declaration is
- * recorded again if a later writer lacks it, as after a restore.
+ * recorded again if a later writer lacks it, as after a restore. `isGiven` is true if the process has a declaration, even an
+ * empty one, which may replace a lost one.
  */
-export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
+export async function recordOwnDeclaration(
+  store: StoreContext,
+  isGiven = store.queue.declarations.own.size > 0,
+): Promise<void> {
   const {
     session,
     writer,
     queue: { declarations },
   } = store
-  const { own } = declarations
-  warnOfNewerVersions(store)
+  const { own, ownClear } = declarations
   recordContestedFields(store)
-  if (!store.maySaveState || store.info.readOnly) return
+  if (store.info.readOnly || store.hasReadToken) return
+  const lacksStored = (): boolean => {
+    const { stored, isLost } = declarations.history
+    return stored === undefined && (isLost ? isGiven : own.size > 0)
+  }
+  let stored: StoredInClear | undefined
+  const findStored = async (): Promise<void> => {
+    if (!lacksStored()) return
+    stored ??= await findStoredInClear(session, declarations.history, own)
+    declarations.setFound(stored)
+  }
+  // A store whose events cannot be read must still record the rest. The failure is reported below.
+  await findStored().catch(() => {})
+  refuseUndeclaredSchemas(store)
+  if (!store.maySaveState) return
   if (session.keys !== undefined) {
     checkInBackground(store)
     checkOvertakenAppends(store)
   }
-  if (own.size === 0) return
+  if (!isGiven && ownClear.length === 0) return
   const text =
     'The store has not recorded its declaration of personal data, so other processes may store plaintext. It will try again:'
   const task = new Task({
@@ -57,29 +77,35 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
   })
   let checked: Check | undefined
   let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0
+  const declare = async (): Promise<void> => {
+    const { history, isRecorded } = declarations
+    if (!needsRecheck && isRecorded && history.declaring(own) === history) return
+    await checkTightening(store)
+    checked ??= {
+      head: await newestPosition(session),
+      deletionEpoch: session.native.deletionEpoch,
+      findings: await checkLoosening(store),
+    }
+    const { head, deletionEpoch, findings } = checked
+    const facts = Object.fromEntries(own)
+    await writer.call(DECLARE_PERSONAL, { facts, clearFacts: ownClear, stored, ...findings })
+    // Another process may have appended during the check, and ended before it learnt of this version.
+    const { assumedClear } = history.declaring(own).withFindings(findings)
+    const added = without(assumedClear, history.assumedClear)
+    if (added.length > 0 && (await newestPosition(session)) > head)
+      await checkLateEvents(store, added)
+    // An undeletion during the check did not know these fields yet.
+    const outdated = await fieldsChangedSince(session, added, head, deletionEpoch)
+    if (outdated.length > 0) await writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
+    checked = undefined
+    needsRecheck = false
+  }
   const record = async (): Promise<number> => {
-    const { history } = declarations
     try {
-      if (!needsRecheck && history.declaring(own) === history) return Number.POSITIVE_INFINITY
-      await checkTightening(store)
-      checked ??= {
-        head: await newestPosition(session),
-        deletionEpoch: session.native.deletionEpoch,
-        findings: await checkLoosening(store),
-      }
-      const { head, deletionEpoch, findings } = checked
-      const facts = Object.fromEntries(own)
-      await writer.call(DECLARE_PERSONAL, { facts, ...findings })
-      // Another process may have appended during the check, and ended before it learnt of this version.
-      const { assumedClear } = history.declaring(own).withFindings(findings)
-      const added = without(assumedClear, history.assumedClear)
-      if (added.length > 0 && (await newestPosition(session)) > head)
-        await checkLateEvents(store, added)
-      // An undeletion during the check did not know these fields yet.
-      const outdated = await fieldsChangedSince(session, added, head, deletionEpoch)
-      if (outdated.length > 0) await writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
-      checked = undefined
-      needsRecheck = false
+      await declare()
+      await findStored()
+      if (lacksStored()) await writer.call(DECLARE_PERSONAL, { facts: {}, stored })
+      stored = undefined
     } catch (error) {
       if (session.closed) task.stop()
       else throw error
@@ -91,8 +117,22 @@ export async function recordOwnDeclaration(store: StoreContext): Promise<void> {
       ? Promise.reject(error)
       : task.failed(error),
   )
-  declarations.watch(() => declarations.history.includes(own) || task.wake())
+  declarations.watch(() => (declarations.isRecorded && !lacksStored()) || task.wake())
   void task.run(record, pauseMs)
+}
+
+/** Refuses at the start what the first append of a fact would be refused. */
+function refuseUndeclaredSchemas({ queue: { declarations, schemas } }: StoreContext): void {
+  const { own, personal, clearData } = declarations
+  if (own.size === 0 || clearData === undefined || schemas === undefined) return
+  const facts = schemas.facts.filter(
+    (fact) => !personal?.facts.has(fact) && !clearData.allows(fact) && schemas.needsPlaintext(fact),
+  )
+  if (facts.length === 0) return
+  throw invalidArgument(
+    'options.schemas',
+    `has ${describe(facts[0])}, whose payload this store with personal data was not told to keep in the clear. ${howToDeclare(facts)}`,
+  )
 }
 
 /**

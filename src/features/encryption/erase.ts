@@ -7,7 +7,7 @@ import { ERASURE_TAG } from '../../base/index-tags.js'
 import { MAX_TAGS } from '../../base/limits.js'
 import { demand } from '../../base/permissions.js'
 import { stringifyJson } from '../../base/platform.js'
-import { readFields } from '../../base/validate/options.js'
+import { boolean, readFields } from '../../base/validate/options.js'
 import { withFields } from '../../log/append/event-packer.js'
 import { appendOnce } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
@@ -34,9 +34,12 @@ export async function erase(
   const listed = checkSubjects(given)
   const subjects = [...new Set(listed)]
   // `map()` and `forEach()` pass an index as the second argument.
-  const { append } = readFields(Number.isInteger(options) ? {} : (options ?? {}), 'options', [
-    'append',
-  ])
+  const { append, allowUnknown = false } = readFields(
+    Number.isInteger(options) ? {} : (options ?? {}),
+    'options',
+    ['append', 'allowUnknown'],
+  )
+  const allowsUnknown = boolean(allowUnknown, 'options.allowUnknown')
   const cache = keysOf(store, ERASE)
   const events = (append === undefined ? [] : [append].flat().map(withErasureTag)) as NewEvent[]
   // An erasure may take long, so later calls do not wait for it. `close()` does.
@@ -48,7 +51,7 @@ export async function erase(
     const unknown = new Set<string>()
     const marking = vault.markErased(subjects, (subject, wasKnown) => {
       cache.noteErased(subject)
-      if (!wasKnown) unknown.add(subject)
+      if (!wasKnown && !allowsUnknown) unknown.add(subject)
     })
     const position = await inVault(marking, ERASE)
     const recording = cache.gate.relyOn(position).then(() => record(store, events, subjects))
@@ -62,9 +65,16 @@ export async function erase(
     // These snapshots are unreadable, and only delay retention rules. A failure is ignored, because a later load
     // replaces any snapshot that stays.
     await removeErasedSnapshots(store, subjects).catch(() => {})
+    const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
     return {
       keys,
-      ...(await proveErasure(store, cache.gate, { subjects: listed, unknown, position, receipt })),
+      ...(await proveErasure(store, cache.gate, {
+        subjects: listed,
+        unknown,
+        position,
+        markKnown,
+        receipt,
+      })),
       ...(receipt && { receipt }),
       ...(lostStates.length > 0 && { lostStates }),
     }

@@ -10,6 +10,7 @@ import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
 import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
 import { tablesWithSubjects } from '../external-projections/outdated.js'
 import type { VaultGate } from './gate.js'
+import { READ_SET_ASIDE } from './leftovers.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
 
 /** How many findings a message names. */
@@ -18,10 +19,12 @@ const NAMED = 10
 export interface Erasure {
   /** The subjects as the caller has listed them. */
   readonly subjects: readonly string[]
-  /** The subjects for which the vault had neither a key nor an earlier erasure. */
+  /** The subjects that never had a key, and whose events no earlier erasure has found. */
   readonly unknown: ReadonlySet<string>
   /** The position in the vault of the last of their erasures. */
   readonly position: number
+  /** Records that this erasure has found events of unknown subjects. A later one cannot, once they are redacted. */
+  markKnown(subjects: readonly string[]): Promise<void>
   readonly receipt: Receipt | undefined
 }
 
@@ -29,7 +32,7 @@ export interface Erasure {
 export async function proveErasure(
   store: StoreContext,
   gate: VaultGate,
-  { subjects, unknown, position, receipt }: Erasure,
+  { subjects, unknown, position, markKnown, receipt }: Erasure,
 ): Promise<Omit<Erased, 'keys'>> {
   const reasons = new Reasons()
   const search = new ReadableSearch(store, subjects)
@@ -44,7 +47,10 @@ export async function proveErasure(
   if (isSearched) addFindings(reasons, store, search)
   addUnpurged(reasons, search, ofStore, ofVault)
   addUnknownSubjects(reasons, gate, subjects, (one) => unknown.has(one) && !search.found.has(one))
-  if (store.info.readOnly || store.permission?.() === 'read') {
+  const found = [...unknown].filter((one) => search.found.has(one))
+  await reasons.check('which of its subjects exist', () => markKnown(found))
+  const mayWrite = !store.info.readOnly && store.permission?.() !== 'read'
+  if (!mayWrite) {
     const message =
       'This process may not write to the store, which would therefore accept an older backup of the vault that still has the keys. Repeat the call on a writable store.'
     reasons.addAndWarn({ code: 'unrecorded', message }, 'TETRALOG_VAULT')
@@ -59,6 +65,8 @@ export async function proveErasure(
       const message = `The tables of SQL projections may still have the data: ${listOf(names)}. Do what problems() says for each, wait for its upTo(), and call erase() again.`
       if (names.length > 0) reasons.add('tables', message)
     })
+  await addSetAside(reasons, store, 'store', hadPlaintext(store))
+  await addSetAside(reasons, gate.store, 'vault', true)
   const { count, listed } = search.readable
   return {
     complete: reasons.all.length === 0,
@@ -123,6 +131,30 @@ async function unpurgedIn(
   return unpurged
 }
 
+/** Whether any personal fact was once stored in the clear. */
+const hadPlaintext = ({ session, queue }: StoreContext): boolean =>
+  [...(session.personal?.facts.keys() ?? [])].some(
+    (fact) => queue.declarations.clearData?.allows(fact) !== false,
+  )
+
+/** `torn/` has only the ends of interrupted writes, so it counts only if those may have been readable. */
+async function addSetAside(
+  reasons: Reasons,
+  { isLimited, writer }: StoreContext,
+  name: string,
+  includesTorn: boolean,
+): Promise<void> {
+  if (isLimited) return
+  await reasons.check(`the files that the ${name} has set aside`, async () => {
+    for (const folder of await writer.call(READ_SET_ASIDE, undefined))
+      if (folder === 'damaged' || includesTorn)
+        reasons.add(
+          'setAside',
+          `The folder ${folder}/ of the ${name} has files that recovery or a repair has set aside, and that may have the data. Delete it once you need nothing from it, and call erase() again.`,
+        )
+  })
+}
+
 const listOf = (names: readonly string[], count = names.length): string =>
   names.slice(0, NAMED).join(', ') + (count > NAMED ? ' and more' : '')
 
@@ -151,6 +183,12 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
     search.readable,
     'personal data that is still readable',
     "Redact the events in the result's readableEvents, and compact the store.",
+  )
+  addEvents(
+    'undeclared',
+    search.undeclared,
+    "a payload in the clear, in a subject's own entity, and a fact that is declared neither as personal nor as clear",
+    'Add those facts to encryption.personal or encryption.clear, and call erase() again.',
   )
   addEvents(
     'noSubject',
@@ -243,8 +281,8 @@ function addUnknownSubjects(
   const why = gate.isReplacement
     ? 'never had a key, or lost it with the former vault'
     : 'never had a key'
-  const message = `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, repeat the call.`
-  reasons.addAndWarn({ code: 'unknownSubject', message }, 'TETRALOG_SUBJECT')
+  const message = `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, pass allowUnknown: true.`
+  reasons.addAndWarn({ code: 'unknownSubject', message })
 }
 
 async function addConsumers(

@@ -107,7 +107,9 @@ export class VaultGate {
    * Checks for `admin` up front, because the first step of destroying keys needs only `append` and cannot be undone.
    * `call` names the operation in errors.
    */
-  async forDestroying(call: string): Promise<Pick<Vault, 'markErased' | 'destroyKeys' | 'rewrap'>> {
+  async forDestroying(
+    call: string,
+  ): Promise<Pick<Vault, 'markErased' | 'markKnown' | 'destroyKeys' | 'rewrap'>> {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())
     if (this.store.info.readOnly) {

@@ -18,7 +18,6 @@ import type { EventType, RecordedEvent } from '../../types/index.js'
 import { ErrorKeys } from './error-keys.js'
 import type { VaultGate } from './gate.js'
 import { allOf, ERASURES, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
-import { warnIfAddress } from './vault-warnings.js'
 
 const CACHED_KEYS = 65_536
 /**
@@ -319,7 +318,6 @@ export class KeyCache implements DataKeys {
     if (position === undefined) return void (await this.#readAgain(vault, [key]))
     this.#use(key, bytes, position)
     this.#cache(key, follower)
-    warnIfAddress(this.gate, key.subject)
   }
 
   #seeErasure({ entity, position }: RecordedEvent): void {

@@ -23,8 +23,7 @@ import { mixedFieldsOf } from '../../log/personal/read/mixed-fields.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
-import { ARGUMENT, DECLARE_PERSONAL } from './declaration-calls.js'
-import { CODE } from './declaration-warnings.js'
+import { ARGUMENT, CODE, DECLARE_PERSONAL } from './declaration-calls.js'
 
 /** How many events of a fact are decrypted while the store opens. */
 const EVENTS_AT_START = 1000

@@ -5,6 +5,7 @@ import { isRecord } from '../../base/describe.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
+import { isAlwaysClear } from '../../log/personal/read/clear-data.js'
 import type { PersonalData } from '../../log/personal/read/personal-data.js'
 import {
   allSubjectPaths,
@@ -65,8 +66,10 @@ export class ReadableSearch {
    * they are about somebody else.
    */
   readonly ofFormerSubject = new FoundEvents()
+  /** Plaintext in the subjects' own entities, whose facts are accepted only because the store had them before its declaration. */
+  readonly undeclared = new FoundEvents()
   readonly states: PlainStates
-  /** The subjects of the events in `readable`. */
+  /** The subjects of the events in `readable` and `undeclared`. */
   readonly found = new Set<string>()
   needsCompaction = false
   /** Whether a compaction has purged events that may have been plaintext. */
@@ -92,6 +95,7 @@ export class ReadableSearch {
     if (personal === undefined) return
     if (!this.#store.isLimited)
       await this.states.searchOwnSnapshots(this.#subjects, [...personal.facts.keys()])
+    await this.#searchUndeclared(personal)
     const { deletionEpoch, expiries } = native
     let removed: RemovedRanges | undefined
     for (const [fact, stored] of personal.facts) {
@@ -138,6 +142,22 @@ export class ReadableSearch {
       if (!overlap(encrypted, unproven)) continue
       // The record only saves work for later erasures, so a failure is ignored.
       await writer.call(ADD_ENCRYPTED_RANGES, { ...withCopies, ranges: encrypted }).catch(() => {})
+    }
+  }
+
+  async #searchUndeclared(personal: PersonalData): Promise<void> {
+    const { session, queue } = this.#store
+    const fact = queue.declarations.clearData?.undeclared.filter((one) => !personal.facts.has(one))
+    if (!fact?.length) return
+    const subjects = [...this.#subjects]
+    for (let at = 0; at < subjects.length; at += ENTITIES) {
+      const entity = subjects.slice(at, at + ENTITIES).map((exact) => ({ exact }))
+      for await (const event of new LogQuery(session, [{ entity, fact }], { decrypt: false })) {
+        if (event.subject !== undefined || event.bytes().length === 0 || isAlwaysClear(event))
+          continue
+        this.undeclared.add(event, undefined)
+        this.found.add(event.entity)
+      }
     }
   }
 

@@ -203,7 +203,10 @@ export class Vault {
     return await this.store.queue.append(events, { expect, durability: 'sync' })
   }
 
-  /** Marks subjects as erased, after which no key can be appended for them. Returns the position of the newest mark. */
+  /**
+   * Marks subjects as erased, after which no key can be appended for them. Returns the position of the newest mark. A
+   * subject is *known* if its mark is not its first event: it had a key, or `markKnown()` was called.
+   */
   async markErased(
     subjects: readonly string[],
     onMarked: (subject: string, wasKnown: boolean) => void,
@@ -216,9 +219,18 @@ export class Vault {
       const receipt = await this.#append(marks)
       const positions = newest.map((event) => event?.position ?? -1)
       position = Math.max(position, ...positions, unmarked.length > 0 ? receipt.lastPosition : -1)
-      for (const [nth, subject] of part.entries()) onMarked(subject, newest[nth] !== undefined)
+      for (const [nth, subject] of part.entries()) {
+        const event = newest[nth]
+        onMarked(subject, event !== undefined && (event.fact !== ERASED || event.version > 0))
+      }
     }
     return position
+  }
+
+  /** Records that erased subjects which never had a key are not mistyped, by marking them a second time. */
+  async markKnown(subjects: readonly string[]): Promise<void> {
+    for (const part of inParts(subjects))
+      await this.#append(part.map((entity) => ({ entity, fact: ERASED, tags: [VAULT_TAG] })))
   }
 
   /**

@@ -10,6 +10,7 @@ import { stringifyJson } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { SAVE_CONSUMER } from '../consumers/calls.js'
+import { withoutPlaintext } from '../consumers/encrypted-errors.js'
 import { Ownership, type Run } from '../consumers/ownership/ownership.js'
 import type { ConsumerRequest, OwnerReply } from '../consumers/ownership/protocol.js'
 import type { OwnerProgress } from '../consumers/progress.js'
@@ -155,7 +156,11 @@ export class ProjectionLease {
 
   #record(isLast: boolean): TablesRecord {
     const { position, unfinished, error, errorSummary } = this.#progress()
-    const newest = error === undefined ? undefined : { key: '', error, errorSummary, failedAt: 0 }
+    const { session } = this.#context
+    const saved =
+      error && (session.keys ? error : withoutPlaintext(session, this.#holder.filters, error))
+    const newest =
+      saved === undefined ? undefined : { key: '', error: saved, errorSummary, failedAt: 0 }
     const { plainAt, tables } = this.#holder.status()
     return {
       isExternal: true,

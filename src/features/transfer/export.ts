@@ -4,14 +4,13 @@ import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import { encryptionMissing } from '../../log/personal/codec/envelope.js'
 import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
-import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
 import type { exportOptions } from './options.js'
 import { ProgressReport } from './progress.js'
-import { decryptedFields, eventsOfSubject, warnOfOtherFacts } from './subject-export.js'
+import { decryptedFields, eventsOfSubject } from './subject-export.js'
 import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'
 
@@ -39,7 +38,6 @@ export async function exportEvents(
     true,
   )
   const skipped = new SkippedEvents('The export')
-  const otherFacts = new Set<string>()
   const progress = new ProgressReport(onProgress)
   const { write: writeStored, writeChanged } = FORMATS[format]
   const write =
@@ -59,7 +57,7 @@ export async function exportEvents(
     for await (const events of query.batches()) {
       const wanted =
         keys && subject !== undefined
-          ? await eventsOfSubject(events, subject, keys, personal, otherFacts)
+          ? await eventsOfSubject(events, subject, keys, personal)
           : events
       for (const event of wanted) {
         try {
@@ -83,6 +81,5 @@ export async function exportEvents(
   const place = { argument, isPrivate: subject !== undefined, directory }
   await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))
   progress.end()
-  if (filters === EVERYTHING) warnOfOtherFacts(otherFacts)
   return { events: progress.events, skipped: skipped.count }
 }

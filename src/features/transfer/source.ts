@@ -23,9 +23,9 @@ export class ObjectEvent implements ImportOrigin {
   }
 
   get size(): number {
-    const { payload } = (this.value ?? {}) as { payload?: unknown }
-    if (typeof payload === 'string' || isUint8(payload)) return payload.length
     try {
+      const { payload } = (this.value ?? {}) as { payload?: unknown }
+      if (typeof payload === 'string' || isUint8(payload)) return payload.length
       return stringifyJson(payload)?.length ?? 0
     } catch {
       // The append will reject it.

@@ -1,7 +1,6 @@
 // Exports one person's data, as for a request under Article 15 of the GDPR.
 
 import { isIndexTag } from '../../base/index-tags.js'
-import { warn } from '../../base/warnings.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { DataKeys } from '../../log/personal/codec/envelope.js'
 import { attachKeys } from '../../log/personal/read/event-keys.js'
@@ -10,35 +9,21 @@ import { allSubjectPaths, namedSubject } from '../../log/personal/read/subjects.
 import { plaintextOf, type StoredFields, storedFields } from '../../log/read/event.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
 
-const MAX_NAMED_FACTS = 20
-
 /**
  * Returns the events of a subject, with their data key attached. It includes events that were stored before their fact
- * was declared as personal. `otherFacts` collects the facts of those events in the subject's own entity that have no subject.
+ * was declared as personal, and those of the subject's own entity that are about nobody else.
  */
 export async function eventsOfSubject(
   events: readonly RecordedEvent[],
   subject: string,
   keys: DataKeys,
   personal: PersonalData | undefined,
-  otherFacts: Set<string>,
 ): Promise<RecordedEvent[]> {
-  const own = events.filter((event) => {
-    const owner = event.subject ?? declaredSubjectOf(event, personal)
-    if (owner === undefined && event.entity === subject && otherFacts.size < MAX_NAMED_FACTS)
-      otherFacts.add(event.fact)
-    return owner === subject
-  })
+  const own = events.filter(
+    (event) => (event.subject ?? declaredSubjectOf(event, personal) ?? event.entity) === subject,
+  )
   await attachKeys(keys, own)
   return own
-}
-
-export function warnOfOtherFacts(facts: ReadonlySet<string>): void {
-  if (facts.size === 0) return
-  warn(
-    'TETRALOG_EVENTS_LEFT_OUT',
-    `The export of a subject leaves out events of the subject's own entity that are not encrypted, with facts such as '${[...facts].join("', '")}'. Export those without the option subject, and name the personal facts in this export's match.`,
-  )
 }
 
 const declaredSubjectOf = (event: RecordedEvent, personal: PersonalData | undefined): unknown =>

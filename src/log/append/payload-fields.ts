@@ -5,7 +5,6 @@ import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { editDistance } from '../../base/validate/suggestion.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { Scalar } from '../../types/index.js'
 import { hasLongNumber } from '../codec/exact-numbers.js'
 import { memberPath } from '../codec/json.js'
@@ -75,7 +74,7 @@ export function isNearlySame(one: string, other: string): boolean {
 /**
  * Checks a field name that the caller has listed, but that the payload lacks. Throws if the name is a path into an
  * encrypted field, or differs from such a field only in case or separators. A name that is one letter off may be an
- * optional field, so it only causes a warning unless `isStrict` is set. Any other name is assumed to be an optional
+ * optional field, so it is refused only if `isStrict` is set. Any other name is assumed to be an optional
  * field.
  */
 export function refuseMistypedName(
@@ -95,9 +94,9 @@ export function refuseMistypedName(
   }
   const letters = lettersOf(name)
   const same = unlisted.find((field) => lettersOf(field) === letters)
-  const meant = same ?? unlisted.find((field) => isOneEditApart(lettersOf(field), letters))
+  const meant =
+    same ?? unlisted.find((field) => isStrict && isOneEditApart(lettersOf(field), letters))
   if (meant === undefined) return
   const problem = `has '${name}', but the payload has '${meant}', which an erasure would destroy: correct the name, or set '${name}' to null if it is another field`
-  if (same !== undefined || isStrict) throw invalidArgument(argument, problem)
-  if (isFirstWarning('field name', name)) warn('TETRALOG_FIELD_NAME', `${argument} ${problem}.`)
+  throw invalidArgument(argument, problem)
 }

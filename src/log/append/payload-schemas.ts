@@ -72,6 +72,8 @@ export interface EnvelopeRules {
   readonly encrypted: ReadonlySet<string>
   /** The facts that are declared as personal. Their payloads must be envelopes. */
   readonly personal: Declarations
+  /** The facts that are declared as clear. */
+  readonly clear?: readonly string[]
 }
 
 /** Validates the options `schemas` and `onMissingField` of a program's own store. */
@@ -145,6 +147,19 @@ export class PayloadSchemas {
     return [...(this.#byFact?.keys() ?? [])]
   }
 
+  /** Whether the events of a fact have a payload that is not an envelope, as far as its schema shows. */
+  needsPlaintext(fact: string): boolean {
+    if (this.#rules?.encrypted.has(fact)) return false
+    try {
+      const result = this.#byFact?.get(fact)?.['~standard'].validate(undefined)
+      if (!isThenable(result)) return (result as Result | undefined)?.issues !== undefined
+      result.then(undefined, () => {})
+      return false
+    } catch {
+      return true
+    }
+  }
+
   /** Returns all fields that a payload of a fact can have, if its schema lists them as Standard JSON Schema. */
   fieldsOf(fact: string): string[] | undefined {
     const { additionalProperties, properties } = this.outputOf(fact) ?? {}
@@ -211,6 +226,11 @@ export class PayloadSchemas {
   /** The facts that the server itself declares as personal. Their envelopes are accepted without a schema. */
   get personal(): Declarations | undefined {
     return this.#rules?.personal
+  }
+
+  /** The facts that the server itself declares as clear. */
+  get clear(): readonly string[] {
+    return this.#rules?.clear ?? []
   }
 
   /** Whether a payload is stored as it is, because no schema can read it. */

@@ -1,10 +1,8 @@
 // Uploads a vault whenever a store that depends on it is about to upload.
 import { bucketReason, hasCode } from '../../base/errors.js'
-import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { newestPosition } from '../../log/read/session.js'
 import { uploadStore } from '../../log/upload.js'
-import { isLoopback } from '../serve-options.js'
 import { openVaultChannel, type VaultChannel } from './vault-channel.js'
 
 export function serveVaultUploads(vault: StoreContext): VaultChannel {
@@ -17,8 +15,6 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
       const hasNoBucket = bucketReason(error) === 'unconfigured'
       // A client that is not allowed to upload the vault cannot create keys in it either.
       if (!hasNoBucket && !hasCode(error, 'ERR_FORBIDDEN')) throw error
-      if (hasNoBucket && isOnThisMachine(vault) && isFirstWarningOf(upload, 'local vault'))
-        warnOfLocalVault()
     })
     uploaded = head
   }
@@ -36,20 +32,4 @@ export function serveVaultUploads(vault: StoreContext): VaultChannel {
       close()
     },
   }
-}
-
-/** Whether the vault would be lost with this machine. A server on another host, or a node of a cluster, would not. */
-function isOnThisMachine({ session, info, connection }: StoreContext): boolean {
-  if (!session.isRemote) return true
-  const url = connection?.().url
-  return (
-    url !== undefined && !info.isNode && isLoopback(new URL(url).hostname.replace(/[[\]]/g, ''))
-  )
-}
-
-function warnOfLocalVault(): void {
-  warn(
-    'TETRALOG_BUCKET',
-    'The store has a bucket, but its vault has none. If the machine is lost, no encrypted event can be read again: set the option bucket for the vault too, with another prefix.',
-  )
 }

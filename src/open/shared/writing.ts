@@ -36,7 +36,7 @@ export async function writeForAll(
   await beginBackup(context, options.bucket, ending)
   context.bucket?.setCloseTimeout(HANDOVER_MS)
   if (options.node !== undefined) await becomeNode(context, options.node, progressOptions)
-  await context.declaration.undeletions.recover()
+  await context.declaration.recover()
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)

@@ -8,6 +8,7 @@
 import { backoffMs, jittered } from '../../../base/loop/task.js'
 import { publishChange } from '../../../base/telemetry.js'
 import type { ConsumerChange } from '../../../types/index.js'
+import { withoutPlaintext } from '../encrypted-errors.js'
 import { isThrottled, type Key, type KeyRecord, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
 import type { Alarms } from './alarms.js'
@@ -213,13 +214,17 @@ export class Retries {
     const isBlameless = cause === 'worker' || cause === 'undelivered'
     // A first attempt counts even during an outage, so that a series of bad events gets no extra attempts.
     const counts = !isBlameless && (!isExcused || before.attempts === 0)
+    const { context, record: consumer } = this.#state
     const record: KeyRecord = {
       position,
       dueAt: 0,
       attempts: before.attempts + (cause === 'undelivered' ? 0 : attempts),
       counted: before.counted + (counts ? attempts : 0),
       failedAt: now,
-      error: message,
+      error:
+        isExpiry || isOwnMessage
+          ? message
+          : withoutPlaintext(context.session, consumer.filters, message),
       errorSummary: summary,
       isExpiry,
       isOwnMessage,

@@ -1,4 +1,4 @@
-// The writer's check for plaintext in facts that the store has declared as personal. Each process checks its own events
+// The writer's check for plaintext that the store's declaration of personal data does not allow. Each process checks its own events
 // while it packs them, and marks the append with the revision code of the declaration history that it used. So only
 // appends with another code are unpacked here. They were packed before the process learnt of the latest declaration.
 
@@ -7,6 +7,7 @@ import { eventBounds, type NativeStore } from '../../../native/binding.js'
 import { APPEND } from '../../../native/layouts.js'
 import { endsOf, refuseAppend } from '../../append/packed.js'
 import { eventsOf, tagsOf, unpack } from '../../append/packed-events.js'
+import { isEnvelopeType } from '../codec/envelope.js'
 import type { DeclarationHistory } from '../read/declaration-history.js'
 import { checkPersonal } from './raw-envelopes.js'
 
@@ -32,8 +33,8 @@ export function refusalsIn(
   history: DeclarationHistory,
   native: UnverifiedFlag,
 ): Refusals | undefined {
-  const { inForce, revisionCode } = history
-  if (inForce.size === 0) return undefined
+  const { inForce, revisionCode, clearData } = history
+  if (inForce.size === 0 && clearData === undefined) return undefined
   let refusals: Refusals | undefined
   const ends = endsOf(given)
   for (const [index, end] of ends.entries()) {
@@ -45,14 +46,15 @@ export function refusalsIn(
     const bounds = eventBounds(append)
     try {
       for (const [nth, packed] of eventsOf(append, bounds).entries()) {
-        const event = unpack(packed)
-        if (!inForce.has(event.fact)) continue
-        checkPersonal(
-          { ...event, tags: tagsOf(packed) },
-          history.versionsOf(event.fact),
-          `events[${nth}]`,
-        )
-        native.noteUnverified()
+        const event = { ...unpack(packed), tags: tagsOf(packed) }
+        const named = { argument: `events[${nth}]` }
+        if (inForce.has(event.fact)) {
+          const versions = history.versionsOf(event.fact)
+          checkPersonal(event, versions, named.argument)
+          clearData?.checkTags(event.fact, versions, event.tags, named)
+          native.noteUnverified()
+        } else if (event.payload?.length && !isEnvelopeType(event.contentType))
+          clearData?.checkPayload(event, named)
       }
     } catch (error) {
       refusals ??= { submission: new Uint8Array(given), errors: new Map() }

@@ -51,14 +51,18 @@ export function readEncryptOption(encrypt: unknown, event: NamedEvent): EncryptO
 export const namesFields = ({ subject, except, searchable }: DeclaredFact): boolean =>
   subject[0] === 'payload' || except.length > 0 || searchable.length > 0
 
-/** Returns the subject of an event of a declared fact. */
+/**
+ * Returns the subject of an event of a declared fact. `own` is the process's own declaration, which applies if the event
+ * lacks the subject of a newer one.
+ */
 export function declaredSubject(
   declared: DeclaredFact,
-  { entity, fact, metadata }: { entity: string; fact: string; metadata: unknown },
+  own: DeclaredFact | undefined,
+  plain: { entity: string; fact: string; metadata: unknown },
   fields: readonly PayloadField[] | undefined,
   event: NamedEvent,
 ): string {
-  const { subject: path } = declared
+  const [{ subject: path }, { entity, fact, metadata }] = [declared, plain]
   const [part, name = ''] = path
   if (part === 'entity') return entity
   const field =
@@ -71,6 +75,8 @@ export function declaredSubject(
       ? subjectAtPath(field && parsedValue(field), path.slice(2))
       : subjectAtPath(metadata, path.slice(1))
   if (typeof subject === 'string') return subject
+  if (own !== undefined && own.subject !== path)
+    return declaredSubject(own, undefined, plain, fields, event)
   const problem = subject == null ? 'is missing' : 'must be a string or a whole number'
   throw invalidArgument(
     memberPath(event.argument, path),

@@ -207,8 +207,10 @@ export class EnvelopePacker {
   ): void {
     const { except, searchable } = declared
     const fields = this.#fields ?? []
-    const subject = declaredSubject(declared, plain, fields, event)
-    if (option !== undefined) refuseContradiction(option, { subject, except }, event)
+    const own = this.#declarations.own.get(plain.fact)
+    const subject = declaredSubject(declared, own, plain, fields, event)
+    if (option !== undefined)
+      refuseContradiction(option, { subject, except: own?.except ?? except }, event)
     this.#useSubject(subject, event, declared.subject)
     if (declared.formerly !== undefined) refuseFormerClearNames(declared, fields, event)
     if (!this.#encryption.isVerified(plain.fact)) {

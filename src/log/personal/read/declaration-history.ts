@@ -3,6 +3,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { parseJson, stringifyJson } from '../../../base/platform.js'
+import { ClearData, type StoredInClear } from './clear-data.js'
 import {
   clearNames,
   type Declarations,
@@ -42,6 +43,18 @@ export interface FieldFindings {
   readonly outdated?: readonly FactField[]
 }
 
+/** What the store may keep in the clear. */
+interface ClearRecord {
+  /** Every fact that a process has declared as clear. A declaration as personal takes precedence. */
+  readonly clear?: readonly string[] | undefined
+  /** Missing while no fact is personal, and in the histories of releases before 0.5.0. Nothing is refused until it is set. */
+  readonly stored?: StoredInClear | undefined
+  /** Set in place of a history that may have been lost with the state log. */
+  readonly isLost?: true | undefined
+}
+
+export const LOST_HISTORY = '{"revision":1,"isLost":true}'
+
 const ENDED = -1
 const ENDED_WITHOUT_ENVELOPES = -2
 /** The most versions that are kept for one fact. Beyond this number, the oldest are dropped. */
@@ -60,6 +73,11 @@ export class DeclarationHistory {
   readonly inForce: Declarations
   /** Counts how often checks were outdated. A check proves nothing if this has changed since it began. */
   readonly checkEpoch: number
+  readonly clear: readonly string[]
+  readonly stored: StoredInClear | undefined
+  readonly isLost: boolean
+  /** What a process without a declaration of its own may store in the clear. */
+  readonly clearData: ClearData | undefined
   readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
   /** See `trackedFieldsOf()`. */
@@ -71,7 +89,10 @@ export class DeclarationHistory {
       facts = [],
       tracked = [],
       checkEpoch = 0,
-    } = (text === '' ? {} : parseJson(text)) as {
+      clear = [],
+      stored,
+      isLost = false,
+    } = (text === '' ? {} : parseJson(text)) as ClearRecord & {
       revision?: number
       tracked?: FactField[]
       checkEpoch?: number
@@ -87,6 +108,26 @@ export class DeclarationHistory {
         versions[current] ? [[fact, this.tightened(fact, versions[current])]] : [],
       ),
     )
+    this.clear = clear
+    this.stored = stored
+    this.isLost = isLost
+    this.clearData = this.clearDataFor(this.inForce, [], undefined)
+  }
+
+  /**
+   * Returns what a process may store in the clear, or undefined if that is everything. It follows the declarations in
+   * `personal`, has declared `clear` itself, and has found `found` in a store that has not recorded that yet.
+   */
+  clearDataFor(
+    personal: Declarations,
+    clear: readonly string[],
+    found: StoredInClear | undefined,
+  ): ClearData | undefined {
+    const stored = this.stored ?? found
+    if (stored === undefined || personal.size === 0)
+      return this.isLost ? new ClearData([], 'lost', []) : undefined
+    const ended = this.facts.filter((fact) => !this.inForce.has(fact))
+    return new ClearData([...this.clear, ...clear, ...ended], stored, personal.keys())
   }
 
   /** Identifies this history in the header of an append, in seven bits. It is 0 only for an empty history. */
@@ -242,6 +283,15 @@ export class DeclarationHistory {
     )
   }
 
+  /** Adds facts that are declared as clear, and the findings of the first search for stored ones. Those end a loss. */
+  withClear(facts: readonly string[], found: StoredInClear | undefined): DeclarationHistory {
+    return this.#with([], this.#tracked, this.checkEpoch, {
+      clear: [...new Set([...this.clear, ...facts])],
+      stored: this.stored ?? found,
+      isLost: this.isLost && found === undefined,
+    })
+  }
+
   ending(fact: string, hasEnvelopes: boolean): DeclarationHistory {
     return this.#with(
       [[fact, { current: hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES }]],
@@ -253,28 +303,34 @@ export class DeclarationHistory {
     given: readonly [string, Partial<FactHistory>][],
     fields: readonly FactField[],
     checkEpoch = this.checkEpoch,
+    { clear, stored, isLost }: Pick<DeclarationHistory, 'clear' | 'stored' | 'isLost'> = this,
   ): DeclarationHistory {
     const tracked = [...new Map(fields.map((one) => [stringifyJson(one), one])).values()]
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
     )
     const isSame = changes.every(([fact, next]) => isDeepStrictEqual(this.#facts.get(fact), next))
-    if (isSame && isDeepStrictEqual(tracked, this.#tracked) && checkEpoch === this.checkEpoch)
-      return this
     const facts = [...new Map([...this.#facts, ...changes])]
+    // Without a personal fact, anything may be stored, so the next declaration has to search again.
+    const kept = facts.some(([, { current = ENDED }]) => current >= 0) ? stored : undefined
+    const before = [this.#tracked, this.checkEpoch, this.clear, this.stored, this.isLost]
+    if (isSame && isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before)) return this
     return new DeclarationHistory(
       stringifyJson({
         revision: this.#revision + 1,
         facts,
         ...(tracked.length > 0 && { tracked }),
         ...(checkEpoch > 0 && { checkEpoch }),
+        ...(clear.length > 0 && { clear }),
+        ...(kept && { stored: kept }),
+        ...(isLost && { isLost }),
       }),
     )
   }
 
   /**
    * Combines a version with all newer versions. The result has the newest subject, leaves clear only the fields that
-   * all of them leave clear, and has the searchable fields of each. So the restart of an outdated process does not undo
+   * all of them leave clear, and has the searchable fields and the tags of each. So the restart of an outdated process does not undo
    * what a newer version protects or indexes.
    */
   tightened(fact: string, declared: DeclaredFact): DeclaredFact {
@@ -311,6 +367,9 @@ function tighten(older: DeclaredFact, newer: DeclaredFact): DeclaredFact {
     subject: newer.subject,
     except: [...new Set([...kept, ...renamed])],
     searchable: [...new Set([...older.searchable, ...newer.searchable])],
+    ...((older.clearTags ?? newer.clearTags) && {
+      clearTags: [...new Set([...(older.clearTags ?? []), ...(newer.clearTags ?? [])])],
+    }),
     ...((older.formerly ?? newer.formerly) && {
       formerly: { ...newer.formerly, ...older.formerly },
     }),

@@ -1,4 +1,5 @@
-// The option `encryption.personal`, which declares the facts that hold personal data.
+// The options `encryption.personal` and `encryption.clear`, which declare the facts that hold personal data, and those
+// that do not.
 
 import { describe, isRecord } from '../../../base/describe.js'
 import { invalidArgument, limitExceeded } from '../../../base/errors.js'
@@ -13,6 +14,8 @@ export interface DeclaredFact {
   readonly subject: readonly string[]
   readonly except: readonly string[]
   readonly searchable: readonly string[]
+  /** The tags that its events may have, as names or as prefixes with a final `*`. */
+  readonly clearTags?: readonly string[]
   /** The former names of fields. Set only if there are any. */
   readonly formerly?: Readonly<Record<string, readonly string[]>>
 }
@@ -85,8 +88,37 @@ export function checkDeclarations(value: unknown, argument: string): Declaration
   )
 }
 
+/** Checks the facts that are declared as clear. */
+export function checkClearFacts(
+  value: unknown,
+  argument: string,
+  personal: Declarations,
+): readonly string[] {
+  const facts = value === undefined ? [] : checkNames(value, argument)
+  if (facts.includes('*'))
+    throw invalidArgument(
+      argument,
+      "has '*', which would let a new fact with personal data pass: list the facts, or prefixes such as 'stock.*'",
+    )
+  const both = facts.find((fact) => personal.has(fact))
+  if (both === undefined) return facts
+  throw invalidArgument(argument, `has '${both}', which is also declared as personal: choose one`)
+}
+
+/** Sorts the names, so that their order makes no new version of a declaration. */
+function checkNames(value: unknown, argument: string): readonly string[] {
+  if (Array.isArray(value)) return [...new Set(checkStrings(value, argument))].sort()
+  throw invalidArgument(argument, `must be an array of names, not ${describe(value)}`)
+}
+
 function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
-  const given = readFields(value, argument, ['subject', 'except', 'searchable', 'formerly'])
+  const given = readFields(value, argument, [
+    'subject',
+    'except',
+    'searchable',
+    'clearTags',
+    'formerly',
+  ])
   if (given.subject === undefined) {
     const advice =
       "set it to the field that identifies the person, such as 'entity' or 'payload.customer'"
@@ -95,8 +127,10 @@ function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
   const subject = checkMemberPath(given.subject, `${argument}.subject`, SUBJECT_PATHS)
   const except = declaredFields(given.except, `${argument}.except`)
   const searchable = declaredFields(given.searchable, `${argument}.searchable`)
+  const clearTags =
+    given.clearTags === undefined ? undefined : checkNames(given.clearTags, `${argument}.clearTags`)
   const declared = withFormerly(
-    { subject, except, searchable },
+    { subject, except, searchable, ...(clearTags && { clearTags }) },
     given.formerly,
     `${argument}.formerly`,
   )

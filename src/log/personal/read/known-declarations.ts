@@ -4,6 +4,7 @@
 import { closed, invalidArgument } from '../../../base/errors.js'
 import { now, wait } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
+import type { ClearData, StoredInClear } from './clear-data.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations, type DeclaredFact, namesOf } from './declarations.js'
 import { type BlindIndex, PersonalData } from './personal-data.js'
@@ -15,6 +16,10 @@ const OTHERS_CHECK_MS = 5000
 export class KnownDeclarations {
   history = new DeclarationHistory()
   own: Declarations = new Map()
+  /** The facts that this process declares as clear. */
+  ownClear: readonly string[] = []
+  /** Undefined if everything may be stored in the clear. */
+  clearData: ClearData | undefined
   /** Undefined if no fact was ever declared. */
   personal: PersonalData | undefined
   /**
@@ -24,8 +29,6 @@ export class KnownDeclarations {
   revisionCode = 0
   /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
-  /** Called for each new event that has a payload, but neither a declaration nor `encrypt`. */
-  onPlaintext: ((fact: string) => void) | undefined
   /**
    * Called with the filters that are used. It is set if the store has an upcast, which may rename fields without
    * declaring that in `formerly`.
@@ -47,15 +50,31 @@ export class KnownDeclarations {
   checker: 'others' | 'self' | 'failed' = 'others'
   isClosing = false
   #index: BlindIndex | undefined
+  #found: StoredInClear | undefined
+  #historyAtStart = this.history
   /** When this process learnt of the check that is running. */
   #uncheckedSince = 0
   readonly #listeners = new Set<() => void>()
 
   /** Only a store with keys has an `index`. */
-  setOwn(own: Declarations, index?: BlindIndex): void {
+  setOwn(own: Declarations, clear: readonly string[], index?: BlindIndex): void {
     this.own = own
+    this.ownClear = clear
     this.#index = index
+    this.#historyAtStart = this.history
     this.#update()
+  }
+
+  /** Notes what this process has found stored in the clear. That applies until the history has such findings. */
+  setFound(found: StoredInClear): void {
+    this.#found = found
+    this.#update()
+  }
+
+  /** Whether the history has this process's own declarations. */
+  get isRecorded(): boolean {
+    const { history } = this
+    return history.includes(this.own) && this.ownClear.every((one) => history.clear.includes(one))
   }
 
   /** Replaces the history by the writer's copy. The listeners are called even if it is unchanged. */
@@ -154,8 +173,11 @@ export class KnownDeclarations {
   #update(): void {
     const { own, history } = this
     const isEmpty = own.size === 0 && history.text === ''
-    this.personal = isEmpty ? undefined : new PersonalData(own, history, this.#index)
-    this.revisionCode = history.includes(own) ? history.revisionCode : 0
+    this.personal = isEmpty
+      ? undefined
+      : new PersonalData(own, history, this.#index, this.#historyAtStart)
+    this.clearData = history.clearDataFor(this.personal?.facts ?? own, this.ownClear, this.#found)
+    this.revisionCode = this.isRecorded ? history.revisionCode : 0
     this.contested = new Map()
     for (const [fact, declared] of this.personal?.facts ?? []) {
       const known = [...clearNames(declared), ...history.encryptedFieldsOf(fact)]

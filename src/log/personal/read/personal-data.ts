@@ -12,7 +12,7 @@ import { memberPath } from '../../codec/json.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
 import { admitsFact } from '../../read/patterns.js'
 import { DeclarationHistory } from './declaration-history.js'
-import { type Declarations, namesOf, searchableNames } from './declarations.js'
+import { type Declarations, type DeclaredFact, namesOf, searchableNames } from './declarations.js'
 import { type FieldForm, type FormOf, fieldForms } from './field-forms.js'
 import { type MixedField, mixedRefused, uncheckedRefused } from './mixed-fields.js'
 import { type Rename, withOtherNames } from './renamed-fields.js'
@@ -56,7 +56,7 @@ const MAX_COMBINATIONS = 256
 export type OnMixed = MixedField[] | 'waits'
 
 export class PersonalData {
-  /** The process's own declarations, and the stored ones of other facts. */
+  /** The process's own declarations, tightened by any newer ones, and the stored declarations of other facts. */
   readonly facts: Declarations
   readonly own: Declarations
   readonly history: DeclarationHistory
@@ -66,8 +66,16 @@ export class PersonalData {
   readonly #forms: ReadonlyMap<string, FormOf>
   readonly #isAllChecked: boolean
 
-  constructor(own: Declarations, history = new DeclarationHistory(), index?: BlindIndex) {
-    const named = [...own].map(([fact, one]) => [fact, history.withKnownNames(fact, one)] as const)
+  /** `atStart` is the history from when the process opened the store. */
+  constructor(
+    own: Declarations,
+    history = new DeclarationHistory(),
+    index?: BlindIndex,
+    atStart = history,
+  ) {
+    const named = [...own].map(
+      ([fact, one]) => [fact, followed(fact, one, history, atStart)] as const,
+    )
     this.facts = new Map([...history.inForce, ...named])
     this.own = own
     this.history = history
@@ -263,6 +271,23 @@ export class PersonalData {
     const rest = { ...others, ...(clear.length > 0 && { payload: Object.fromEntries(clear) }) }
     return searches.reduce((all, entries) => withOneOf(all, entries, argument), [rest])
   }
+}
+
+/**
+ * Returns the declaration that a process follows: its own, tightened by the newer ones. There is one exception. A field
+ * that a newer release removes from `except` while the process runs stays clear until any event has it encrypted. That
+ * release may have dropped the field, and the deployment must not stop the filters of the release that it replaces.
+ */
+function followed(
+  fact: string,
+  own: DeclaredFact,
+  history: DeclarationHistory,
+  atStart: DeclarationHistory,
+): DeclaredFact {
+  const strictest = history.tightened(fact, own)
+  const { except } = atStart.tightened(fact, own)
+  const kept = history.trackedFieldsOf(fact).filter((field) => except.includes(field))
+  return { ...strictest, except: [...new Set([...strictest.except, ...kept])] }
 }
 
 function whyUnsearchable(

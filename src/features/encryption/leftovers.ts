@@ -1,0 +1,31 @@
+// The writer's calls for the copies that an erasure cannot find by reading: replaced values in the state log, files that
+// were set aside, and the restore points of a bucket.
+
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fromSystem } from '../../base/errors.js'
+import type { WriterContext } from '../../log/context.js'
+import type { CallDeclaration } from '../../log/writer.js'
+
+const SET_ASIDE = ['damaged', 'torn'] as const
+export type SetAsideFolder = (typeof SET_ASIDE)[number]
+
+/** Lists the folders in which recovery or a repair has kept files. */
+export const READ_SET_ASIDE: CallDeclaration<undefined, SetAsideFolder[]> = {
+  name: 'readSetAside',
+  action: 'erase()',
+  right: 'read',
+}
+
+export async function setAsideHere({ directory }: WriterContext): Promise<SetAsideFolder[]> {
+  const found: SetAsideFolder[] = []
+  if (directory === undefined) return found
+  for (const folder of SET_ASIDE) {
+    const path = join(directory, folder)
+    const names = await readdir(path).catch((error: NodeJS.ErrnoException) =>
+      error.code === 'ENOENT' ? [] : Promise.reject(fromSystem(path, error)),
+    )
+    if (names.length > 0) found.push(folder)
+  }
+  return found
+}

@@ -1,0 +1,67 @@
+// Finds what a store already has in the clear when it gets its declaration of personal data. That counts as declared, so
+// that a running service is refused only what is new.
+
+import { isOwnTag, type StoredInClear } from '../../log/personal/read/clear-data.js'
+import type { DeclarationHistory } from '../../log/personal/read/declaration-history.js'
+import type { Declarations } from '../../log/personal/read/declarations.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import type { Session } from '../../log/read/session.js'
+import { newestPosition } from '../../log/read/session.js'
+
+/** A program that generates the names of its facts has to declare their prefix. */
+const MAX_FACTS = 1000
+/** How many of a fact's newest events are searched for a payload or a tag. */
+const SAMPLE = 10_000
+/** How many neighbouring events are read for their facts, before counting finds the next unknown one. */
+const NEIGHBOURS = 1000
+
+export async function findStoredInClear(
+  session: Session,
+  { inForce, isLost }: DeclarationHistory,
+  own: Declarations = new Map(),
+): Promise<StoredInClear> {
+  const stored = { facts: [] as string[], tagged: [] as string[] }
+  for (const fact of await factsOf(session)) {
+    const isPersonal = own.has(fact) || inForce.has(fact)
+    const window = { backwards: true, decrypt: false, limit: SAMPLE }
+    let [isClear, isTagged] = [false, false]
+    for await (const event of new LogQuery(session, [{ fact: [fact] }], window)) {
+      const isEncrypted = event.subject !== undefined
+      // The lost declaration may have had this fact, whose older events are plaintext all the same.
+      if (isLost && isEncrypted && !isPersonal) break
+      isClear ||= !isEncrypted && event.bytes().length > 0
+      isTagged ||= isPersonal && event.tags.some(isOwnTag)
+      if (isClear && isTagged === isPersonal) break
+    }
+    if (isClear) stored.facts.push(fact)
+    if (isTagged) stored.tagged.push(fact)
+  }
+  return stored
+}
+
+/** Lists the facts of a store, the most recently used first. Counting needs only the indexes, so most events are not read. */
+async function factsOf(session: Session): Promise<string[]> {
+  const facts = new Set<string>()
+  const hasOthers = async (after: number, asOf: number): Promise<boolean> => {
+    const count = (filter: CheckedFilter) =>
+      new LogQuery(session, [filter], { after, asOf }).count()
+    return (await count({})) > (await count({ fact: [...facts] }))
+  }
+  for (let asOf = await newestPosition(session); asOf >= 0 && facts.size < MAX_FACTS; ) {
+    const window = { asOf, backwards: true, decrypt: false, limit: NEIGHBOURS }
+    let count = 0
+    for await (const { fact, position } of new LogQuery(session, [{}], window)) {
+      facts.add(fact)
+      asOf = position - 1
+      count++
+    }
+    if (count < NEIGHBOURS || asOf < 0 || !(await hasOthers(-1, asOf))) break
+    for (let after = -1; asOf - after > NEIGHBOURS; ) {
+      const middle = Math.floor((after + asOf) / 2)
+      if (await hasOthers(middle, asOf)) after = middle
+      else asOf = middle
+    }
+  }
+  return [...facts].slice(0, MAX_FACTS)
+}
