@@ -31,7 +31,7 @@ import { indexesOf } from './features/indexes/indexes.js'
 import { lineageOf } from './features/lineage/lineage.js'
 import { listProblems } from './features/problems/problems.js'
 import { snapshotsOf } from './features/snapshots/snapshots.js'
-import { backUpAndWarn } from './features/transfer/backup.js'
+import { backUp } from './features/transfer/backup.js'
 import { exportEvents } from './features/transfer/export.js'
 import { importEvents } from './features/transfer/import.js'
 import {
@@ -70,7 +70,7 @@ import { openEncrypting, vaultOf } from './open/encryption.js'
 import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { openWithKeys, protect } from './open/protect.js'
-import { repairAndWarn } from './open/repair.js'
+import { repair } from './open/repair.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
 import type {
@@ -455,7 +455,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param path The directory, as a path or a `file:` URL.
    * @param options A dry run, the store's bucket and keys, and other settings.
    * @throws {TetralogError} `ERR_LOCKED` if a writer has the store open, `ERR_FORMAT` if a newer release wrote it,
-   *   `ERR_CORRUPT` if too little is left to repair, or `ERR_BUCKET` if the bucket fails or holds a different history.
+   *   `ERR_CORRUPT` if too little is left to repair, or `ERR_BUCKET` if the bucket is left out, fails or holds a different history.
    *   Also `ERR_IO`, `ERR_DISK_FULL` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
@@ -469,7 +469,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   static async repair(path: string | URL, options?: RepairOptions): Promise<RepairReport> {
-    return await repairAndWarn(directoryOf(path), repairOptions(options))
+    return await repair(directoryOf(path), repairOptions(options))
   }
 
   /**
@@ -1315,7 +1315,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   async backup(target: string | URL, options?: BackupOptions): Promise<Backup> {
     const context = Store.#contextOf(this, 'backup')
-    return await backUpAndWarn(context, directoryOf(target, 'target'), backupOptions(options))
+    return await backUp(context, directoryOf(target, 'target'), backupOptions(options))
   }
 
   /**
@@ -1557,13 +1557,13 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * outdated snapshots and values. Reads and appends continue meanwhile.
    *
    * If any event was ever hidden, it also removes what crash recovery and repair have kept in `torn/` and `damaged/`.
-   * If anything was deleted or replaced, it ends a bucket's earlier restore points, unless that has `deferPurge`. Call it
-   * about once a day rather than after each deletion.
+   * A bucket's restore points keep the purged data for `historyMs`, unless you pass `purgeBucket`. Call it about once a
+   * day rather than after each deletion.
    * `docs/reference/deletion.md` has the details.
    *
-   * @param options A dry run, an abort signal, a progress listener and `rekey`.
-   * @throws {TetralogError} `ERR_READ_ONLY` if the store is read-only or damaged. `ERR_BUCKET` if the local files were
-   *   purged, but the bucket was not. Also `ERR_DISK_FULL`, `ERR_IO`, `ERR_CLOSED` or `ERR_INVALID_ARGUMENT`.
+   * @param options A dry run, an abort signal, a progress listener, `purgeBucket` and `rekey`.
+   * @throws {TetralogError} `ERR_READ_ONLY` if the store is read-only or damaged. `ERR_BUCKET` if the bucket was to be
+   *   purged too, but only the local files were. Also `ERR_DISK_FULL`, `ERR_IO`, `ERR_CLOSED` or `ERR_INVALID_ARGUMENT`.
    *
    * @example
    * ```ts

@@ -41,6 +41,11 @@ export class FolderBucket {
     return { url: this.url, intervalMs: 3_600_000 }
   }
 
+  /** Like `quiet`, for a store that has used another bucket so far. */
+  after(former: { readonly url: string }) {
+    return { ...this.quiet, movedFrom: former.url }
+  }
+
   /** Opens a store, by default in a new directory. */
   open(options: StoreOptions = {}, folder = temporaryFolder()): Promise<Store> {
     return openStore(folder, { ...SMALL, bucket: this.quiet, ...options })

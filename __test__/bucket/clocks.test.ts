@@ -1,7 +1,7 @@
 // Leases and restore points under wrong clocks.
 // @module-tag slow
 
-import { readFileSync, utimesSync } from 'node:fs'
+import { readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import threads, { type WorkerOptions } from 'node:worker_threads'
@@ -9,6 +9,7 @@ import { expect, test, vi } from 'vitest'
 import { Store, type StoreOptions } from '../../index.js'
 import type { Bucket } from '../../src/bucket/backends/bucket.js'
 import { HistoryClock, historyTime } from '../../src/bucket/clock.js'
+import { decodeIncrement, encodeIncrement, type Point } from '../../src/bucket/format.js'
 import { EVENT } from '../cluster/nodes.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
@@ -90,6 +91,51 @@ test("the server's clock dates the restore points, and shows that a lease has ex
   expect(
     await warningsOf('TETRALOG_BUCKET', () => openStore(temporaryFolder(), { bucket })),
   ).toEqual([])
+})
+
+test.each([-600_000, 600_000])(
+  "a restore has nothing from after its time, although the server's clock is %i ms ahead",
+  async (aheadMs) => {
+    const { bucket } = await startProvider({ aheadMs })
+    const store = await openStore(temporaryFolder(), { bucket, durability: 'bucket' })
+    await store.append(EVENT)
+    await setTimeout(5)
+    const beforeDeletion = new Date()
+    await setTimeout(5)
+    await store.delete(EVENT.entity).then(() => store.append(EVENT))
+    await store.close()
+    const [folder, copy] = [temporaryFolder(), new FolderBucket()]
+    const restores = [folder, copy.quiet].map((target) =>
+      Store.restore(bucket, target, { asOf: beforeDeletion }),
+    )
+    // By a fast server's clock, the backup did not exist yet.
+    for (const outcome of await Promise.allSettled(restores))
+      expect(outcome).toMatchObject(
+        aheadMs < 0 ? { value: { position: 0 } } : { reason: { code: 'ERR_INVALID_ARGUMENT' } },
+      )
+    if (aheadMs < 0) expect(await (await openStore(folder)).all().count()).toBe(1)
+  },
+)
+
+test("a restore goes by the events' times if the uploader's clock was behind them", async () => {
+  const bucket = new FolderBucket()
+  const store = await openWithClock(-3_600_000, temporaryFolder(), { bucket: bucket.quiet })
+  await store.append(EVENT, { durability: 'bucket' })
+  await setTimeout(5)
+  const asOf = new Date()
+  await setTimeout(5)
+  await store.append(EVENT).then(() => store.close())
+  const restored = async (target: string | { url: string }) =>
+    (await Store.restore(bucket.quiet, target, { asOf })).position
+  expect(await restored(new FolderBucket().quiet)).toBe(0)
+  // Earlier releases did not record those times in the bucket.
+  for (const key of bucket.keys('increments/')) {
+    const path = join(bucket.path, key)
+    const { point, ...increment } = decodeIncrement(readFileSync(path), key)
+    const { latest: _, ...earlier } = point as Point
+    writeFileSync(path, encodeIncrement({ ...increment, point: earlier }))
+  }
+  expect(await restored(temporaryFolder())).toBe(0)
 })
 
 test("a folder's own clock shows that a lease has expired", async () => {

@@ -125,7 +125,7 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     await store.retention.delete('few')
     const before = await contentsOf(store)
     expect(bucket.objectsWith('note of order:1')).not.toEqual([])
-    await store.compact()
+    await store.compact({ purgeBucket: true })
     for (const text of ['order:1', 'order:2', 'order:3'].map((name) => `note of ${name}`))
       expect([bucket.objectsWith(text), filesWith(folder, text)]).toEqual([[], []])
     await offloading(folder, 2)
@@ -145,7 +145,9 @@ describe.skipIf(!hasZstd)('purging (needs zstd)', () => {
     const store = await openStore(temporaryFolder(), coldIn({ url }))
     await fillSegments(store)
     await store.delete('order:1')
-    await store.compact().catch((error) => expect(error.code).toBe('ERR_BUCKET'))
+    await store
+      .compact({ purgeBucket: true })
+      .catch((error) => expect(error.code).toBe('ERR_BUCKET'))
     await eventually(() => expect(bucket.files.objectsWith('note of order:1')).toEqual([]))
   })
 })
@@ -200,7 +202,8 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
   await store.backup(backup)
   await store.close()
   const restored = await bucket.restored()
-  const misled = await open(coldIn(other))
+  const moved = { bucket: { ...coldIn(other).bucket, movedFrom: bucket.url } }
+  const misled = await open(moved)
   for (const call of [() => misled.upload(), () => misled.event(0)]) await failsAs('refused', call)
   await expect(misled.upload()).rejects.toThrow(`it last uploaded to ${bucket.url}`)
   await misled.sync()
@@ -208,7 +211,7 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
   expect((await readBucketRecord(folder))?.url).toBe(bucket.url)
   await Store.restore(bucket.quiet, other.quiet)
   rmSync(bucket.path, { recursive: true })
-  for (const copy of [restored, await openStore(backup), await open(coldIn(other))])
+  for (const copy of [restored, await openStore(backup), await open(moved)])
     expect(await contentsOf(copy)).toEqual(expected)
   await eventually(async () => expect((await readBucketRecord(folder))?.url).toBe(other.url))
 })
@@ -260,7 +263,7 @@ test('a repair replaces a damaged cold file, and gives up a lost object only in 
   const { folder, open } = await coldStore(bucket)
   const path = objectOf(bucket, folder)
   writeFileSync(coldFiles(folder)[1] as string, 'damaged')
-  await failsAs('unconfigured', () => Store.repair(folder))
+  await failsAs('unconfigured', () => Store.repair(folder, { bucket: false }))
   expect(await Store.repair(folder, { bucket: bucket.quiet })).toMatchObject({
     events: 3500,
     lost: { events: 0 },

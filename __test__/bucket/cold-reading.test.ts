@@ -227,7 +227,6 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
 test('followers that wait for cold events say why, in stats() and in one warning', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_SETTINGS')
   shrinkTimeouts({ longWait: 100 })
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open({ bucket: bucket.quiet })
@@ -254,7 +253,7 @@ test('a store that is opened without its bucket says so at a cold read', {
   tags: 'slow',
 }, async () => {
   const { open } = await coldStore(new FolderBucket())
-  const store = await open({ bucket: undefined })
+  const store = await open({ bucket: false })
   await store.append(EVENT)
   expect((await failsAs('unconfigured', () => store.event(0))).message).toContain('--bucket')
 })
@@ -262,7 +261,6 @@ test('a store that is opened without its bucket says so at a cold read', {
 test('localBytes keeps the newest segments, and removing it downloads nothing', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_SETTINGS')
   const [bucket, folder] = [new WatchedBucket(), temporaryFolder()]
   const open = (localBytes?: number) =>
     openStore(folder, { ...SMALL, bucket: { url: bucket.url, localBytes } })

@@ -50,12 +50,14 @@ test('repair names the bucket, and fetches from it', async () => {
   await appendOrders(store, 20)
   await store.close()
   truncateSync(join(folder, 'segments', '0000000001.seg'), 9000)
-  expect((await tetralog(['repair', folder, '--table'])).stdout).toContain("add '--bucket'")
+  expect((await tetralog(['repair', folder, '--table'])).stderr).toContain(
+    `--bucket '${bucket.url}'`,
+  )
   const report = await printed('repair', folder, '--bucket', bucket.url, '--yes')
   expect(report).toMatchObject({ events: 20, lost: { events: 0 } })
 })
 
-test('a repair without the bucket urges it first, and then says how to go on', {
+test('a repair with --no-bucket gives up events, so that the prefix refuses the store', {
   tags: 'slow',
 }, async () => {
   allowWarnings('TETRALOG_BUCKET')
@@ -63,14 +65,8 @@ test('a repair without the bucket urges it first, and then says how to go on', {
   const store = await bucket.open({}, folder)
   await appendOrders(store, 20)
   await store.close()
-  expect((await tetralog(['repair', folder, '--yes'])).stderr).toBe('')
   truncateSync(join(folder, 'segments', '0000000001.seg'), 9000)
-  expect((await tetralog(['repair', folder])).stderr).toMatch(
-    /add '--bucket'.*refuses this directory/s,
-  )
-  expect((await tetralog(['repair', folder, '--yes'])).stderr).toMatch(
-    /add '--bucket'.*now refuses this directory.*empty prefix/s,
-  )
+  expect((await printed('repair', folder, '--yes', '--no-bucket')).lost.events).toBeGreaterThan(0)
   await failsAs('diverged', async () => (await bucket.open({}, folder)).upload())
 })
 
@@ -112,6 +108,9 @@ test.each([
   [['restore', 's3://key:hunter2@acme/shop', 'data'], 1, /^(?!.*hunter2).*must not contain cred/],
   [['serve', 'data', '--bucket-interval', '1s'], 2, /needs --bucket/],
   [['serve', 'data', '--bucket', 'file:b', '--bucket-history', 'long'], 2, /must be a duration/],
+  [['compact', 'data', '--bucket', 'file:b', '--no-bucket'], 2, /contradict/],
+  [['compact', 'http://127.0.0.1:1', '--no-bucket'], 2, /a server has its own/],
+  [['serve', 'data', '--create', '--bucket-moved-from', 'file:b'], 2, /needs --bucket/],
   [['info', 'http://127.0.0.1:1', '--bucket', 'file:b'], 2, /a server has its own/],
 ])('%j is refused', async (words, code, message) => {
   expect(await tetralog(words)).toMatchObject({ code, stderr: expect.stringMatching(message) })

@@ -69,7 +69,7 @@ test('a command is refused on any kind of copy, and with another prefix', async 
       '--bucket',
       bucket.url,
     ])
-    expect([code, stderr]).toEqual([1, expect.stringContaining('unset TETRALOG_BUCKET')])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('--no-bucket')])
   }
   await failsAs('diverged', async () => (await openStore(backup, options)).upload())
   expect(bucket.keys()).toEqual(keys)
@@ -79,9 +79,6 @@ test('a command is refused on any kind of copy, and with another prefix', async 
     local.bucket.url,
   )
   expect(existsSync(other.path)).toBe(false)
-  expect(`${await warningsOf('TETRALOG_BUCKET', () => other.open({}, local.folder))}`).toContain(
-    local.bucket.url,
-  )
 })
 
 test("a node does not take a prefix with another node's cold segments", async () => {
@@ -101,7 +98,7 @@ test('a repair does not make an outdated snapshot acceptable', async () => {
   const { folder, open, options } = await coldStore(bucket)
   const [snapshot, store] = [snapshotOf(folder), await open()]
   await store.delete('order:1')
-  await store.compact().then(() => store.close())
+  await store.compact({ purgeBucket: true }).then(() => store.close())
   await Store.repair(snapshot, { bucket: bucket.quiet }).catch(() => {})
   await failsAs('diverged', async () => (await openStore(snapshot, options)).upload())
 })
@@ -160,7 +157,8 @@ test('the directory that was rolled back is refused by the new prefix', async ()
   const next = new FolderBucket()
   await Store.restore(bucket.quiet, { url: next.url }, { asOf: 0 })
   for (let start = 0; start < 2; start++) {
-    await failsAs('diverged', () => closedStore(next, folder))
+    const moving = async () => (await next.open({ bucket: next.after(bucket) }, folder)).upload()
+    expect((await failsAs('diverged', moving)).message).toContain('rolled back')
     await using store = await next.open()
     await store.upload()
     expect(await lengthOf(store)).toBe(1)
@@ -187,22 +185,14 @@ test('an import does not restore a cold store and take its prefix', async () => 
   expect(bucket.keys()).toEqual(keys)
 })
 
-test('a process that joins a shared store with another prefix is warned', async () => {
-  const folder = temporaryFolder()
-  await (await new FolderBucket().open({ shared: true }, folder)).upload()
-  const warnings = await warningsOf('TETRALOG_BUCKET', () =>
-    new FolderBucket().open({ shared: true }, folder),
-  )
-  expect(warnings.join()).toContain('Give all its processes the same bucket')
-})
-
 test('a prefix without manifests is not empty, and its own cold store begins a new history there', async () => {
   const bucket = new FolderBucket()
   const { open } = await coldStore(bucket)
   lose(bucket, /^(manifests|increments)/)
   await failsAs('missing', () => bucket.open())
   const stranger = await closedStore()
-  await failsAs('diverged', async () => (await bucket.open({}, stranger.folder)).upload())
+  const moving = { bucket: bucket.after(stranger.bucket) }
+  await failsAs('diverged', async () => (await bucket.open(moving, stranger.folder)).upload())
   await rejectedArgument(() => Store.restore(stranger.bucket.quiet, bucket.quiet), 'target')
   await (await open()).compact()
   expect(await lengthOf(await bucket.restored())).toBe(3500)
@@ -226,7 +216,6 @@ test.each([/seg\.zst$/, /^increments/])(
 )
 
 test('restores and copies do without indexes and cold files', async () => {
-  allowWarnings('TETRALOG_SETTINGS')
   const [bucket, copy] = [new FolderBucket(), new FolderBucket()]
   await coldStore(bucket)
   lose(bucket, /1\.idx\.zst$|2\.seg\.cold\.zst$/)

@@ -90,7 +90,9 @@ async function outgrow(folder: string, bucket: { url: string }): Promise<void> {
   const { events } = await store.stats()
   expect(await timed('reading', readAll(store))).toBe(events)
   await store.delete('old')
-  expect(await timed('compacting', store.compact())).toMatchObject({ events: old })
+  expect(await timed('compacting', store.compact({ purgeBucket: true }))).toMatchObject({
+    events: old,
+  })
   expect(await timed('verifying', store.verify())).toMatchObject({ ok: true })
   expect([await store.all().count(), await store.latest('old')]).toEqual([events - old, undefined])
   if (IS_FULL) console.log(await store.stats())

@@ -60,9 +60,13 @@ test('a purge warns that old versions remain', { tags: 'slow' }, async () => {
   const { bucket } = await startProvider({ isVersioned: true })
   const store = await openStore(temporaryFolder(), { bucket })
   await store.append(EVENT)
-  expect(await warningsOf('TETRALOG_BUCKET', () => store.compact())).toEqual([])
+  expect(await warningsOf('TETRALOG_BUCKET', () => store.compact({ purgeBucket: true }))).toEqual(
+    [],
+  )
   await store.delete('e')
-  expect(`${await warningsOf('TETRALOG_BUCKET', () => store.compact())}`).toContain('old versions')
+  expect(
+    `${await warningsOf('TETRALOG_BUCKET', () => store.compact({ purgeBucket: true }))}`,
+  ).toContain('old versions')
 })
 
 test('addressing=virtual puts the bucket into the host name', () => {
@@ -87,7 +91,7 @@ test('offloading goes on while garbage is deleted, and its manifests do not pile
   await store.meta.set('value', 1).then(() => store.meta.set('value', undefined))
   await store.upload()
   const [first] = keys('manifests/')
-  const compacting = store.compact().catch(() => {})
+  const compacting = store.compact({ purgeBucket: true }).catch(() => {})
   await eventually(() => expect(keys('manifests/')).not.toContain(first))
   for (const segments of [3, 6]) await fillSegments(store).then(() => offloading(folder, segments))
   deleting.resolve()

@@ -14,6 +14,7 @@ import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
 const SECRET = 'ada@example.org'
+const PURGE = { purgeBucket: true }
 const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000, interval: 200 })
 
 /** Uploads the secret in an increment, and deletes it. */
@@ -25,7 +26,7 @@ async function uploadAndDelete(store: Store): Promise<void> {
   await store.delete('user:1')
 }
 
-describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
+describe.skipIf(!hasZstd)('compact() with purgeBucket (needs zstd)', () => {
   test('purges the bucket, ends earlier restore points, and spares foreign objects', async () => {
     const bucket = new FolderBucket()
     const store = await bucket.open()
@@ -34,7 +35,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     // A kill in the middle of an upload leaves such a file.
     writeFileSync(join(bucket.path, '.tetralog-0000000000000000.tmp'), SECRET)
     expect(bucket.objectsWith(SECRET)).not.toEqual([])
-    await store.compact()
+    await store.compact(PURGE)
     expect(bucket.objectsWith(SECRET)).toEqual([])
     expect(bucket.keys()).toContain('manifests/README')
     await rejected(() => bucket.restored({ asOf: 0 }), 'ERR_INVALID_ARGUMENT')
@@ -53,7 +54,7 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
       const store = await bucket.open({}, folder)
       await uploadAndDelete(store)
       const bringBack = bucket.takeAway()
-      expect((await failsAs('refused', () => store.compact())).message).toMatch(
+      expect((await failsAs('refused', () => store.compact(PURGE))).message).toMatch(
         /are compacted, but/,
       )
       if (restarts) await store.close()
@@ -63,19 +64,16 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     }
   })
 
-  test('without the bucket warns, and the next opening with it purges once', {
+  test('with bucket: false leaves the purge to the next opening with the bucket', {
     tags: 'slow',
   }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open({}, folder)
     await uploadAndDelete(store)
     await store.close()
-    const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
-      const without = await openStore(folder)
-      await without.compact()
-      await without.close()
-    })
-    expect(warnings).toContainEqual(expect.stringContaining('compaction does not purge'))
+    const without = await openStore(folder, { bucket: false })
+    expect(await without.compact(PURGE)).toHaveProperty('bucketUntil')
+    await without.close()
     await (await bucket.open({}, folder)).close()
     expect(bucket.objectsWith(SECRET)).toEqual([])
     const keys = bucket.keys('manifests/')
@@ -88,6 +86,10 @@ describe.skipIf(!hasZstd)('compact() (needs zstd)', () => {
     const [a, b] = [await nodeOf(journal, { bucket: bucket.quiet }), await nodeOf(journal)]
     await uploadAndDelete(a.store)
     await b.store.compact()
+    await eventually(async () => expect((await a.store.compact({ dryRun: true })).events).toBe(0))
+    expect(await a.store.compact()).toHaveProperty('bucketUntil')
+    await eventually(() => expect(bucket.objectsWith(SECRET)).not.toEqual([]))
+    await b.store.compact(PURGE)
     await eventually(() => expect(bucket.objectsWith(SECRET)).toEqual([]))
   })
 })

@@ -14,7 +14,7 @@ import { describe, expect, test } from 'vitest'
 import { generateKey, Store, type StoreOptions } from '../../index.js'
 import { SMALL } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 
@@ -29,7 +29,7 @@ async function uploaded(options: StoreOptions = {}, events = 2500) {
   await appendOrders(store, events)
   await store.close()
   allowWarnings('TETRALOG_BUCKET')
-  const later = await openStore(folder, { ...SMALL, ...options })
+  const later = await openStore(folder, { ...SMALL, ...options, bucket: false })
   await appendOrders(later, 100)
   const contents = await contentsOf(later)
   if (options.compressAfterBytes !== undefined)
@@ -154,7 +154,7 @@ describe('a repair with the bucket', () => {
 
   test('brings back nothing that a compaction without the bucket has purged', async () => {
     const { bucket, folder } = await uploaded()
-    const store = await openStore(folder, SMALL)
+    const store = await openStore(folder, { ...SMALL, bucket: false })
     await store.delete({ entity: 'order:1' })
     await store.compact()
     await store.close()
@@ -192,16 +192,4 @@ describe('a repair with the bucket', () => {
     await failsAs('missing', () => Store.repair(folder, { bucket: bucket.quiet }))
     expect(filesOf(folder)).toEqual(files)
   })
-})
-
-test("a repair without the store's bucket warns if it loses data", { tags: 'slow' }, async () => {
-  const { bucket, folder } = await uploaded()
-  const repair = (options = {}) =>
-    warningsOf('TETRALOG_BUCKET', () => Store.repair(folder, options))
-  overwrite(segment(folder, 1), 9000, 1)
-  expect(await repair()).toEqual([])
-  overwrite(segment(folder, 1), 9000, 5000)
-  expect(await repair({ dryRun: true, bucket: bucket.quiet })).toEqual([])
-  expect(await repair({ dryRun: true })).toEqual([expect.stringContaining('set the option bucket')])
-  expect(await repair()).toEqual([expect.stringContaining('Store.restore()')])
 })

@@ -14,6 +14,9 @@ import { FolderBucket } from './backups.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
+const PURGE = { purgeBucket: true }
+const DAY_MS = 86_400_000
+
 /** Returns whether a restore point from before some work is still there afterwards. */
 async function survives(
   bucket: FolderBucket,
@@ -31,7 +34,7 @@ async function survives(
   )
 }
 
-test('only a compaction after a removal by the program ends them', { tags: 'slow' }, async () => {
+test('purgeBucket ends them only after a removal by the program', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'f', payload: { name: 'Ada' } })))
@@ -53,7 +56,7 @@ test('only a compaction after a removal by the program ends them', { tags: 'slow
   ]
   for (const [isRoutine, change] of changes)
     expect(
-      await survives(bucket, store, () => change().then(() => store.compact())),
+      await survives(bucket, store, () => change().then(() => store.compact(PURGE))),
       `${change}`,
     ).toBe(isRoutine)
 })
@@ -70,7 +73,7 @@ test.each(['embedded', 'shared', 'connected'])(
       survives(bucket, store, async () => {
         await Promise.all(values.map((value) => meta.set('value', value)))
         expect(await meta.get('value')).toBe(values.at(-1))
-        await store.compact()
+        await store.compact(PURGE)
       })
     expect(await survivesSetting(undefined, undefined)).toBe(true)
     expect(await survivesSetting(1, 1)).toBe(true)
@@ -118,32 +121,98 @@ test('a new machine knows of a value that the old one has dropped by itself', {
   await old.close()
   const store = await bucket.open()
   for (const isRoutine of [false, true])
-    expect(await survives(bucket, store, () => store.compact())).toBe(isRoutine)
+    expect(await survives(bucket, store, () => store.compact(PURGE))).toBe(isRoutine)
 })
 
-test('deferPurge keeps them, also in a command, until a compaction without it', async () => {
-  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-  const store = await bucket.open({ bucket: { ...bucket.quiet, deferPurge: true } }, folder)
-  const purge = async () => {
-    await store.delete('e').then(() => store.compact())
-    await store.close()
-    expect((await tetralog(['compact', folder, '--bucket', bucket.url])).code).toBe(0)
+test.each(['embedded', 'shared', 'connected', 'http', 'command'])(
+  'a compaction keeps them unless it is told to purge the bucket (%s)',
+  async (way) => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const store = await bucket.open({ shared: way !== 'embedded' }, folder)
+    const server = way === 'connected' || way === 'http' ? await served({ store }) : undefined
+    const compact = async (purgeBucket?: true): Promise<{ bucketUntil?: Date | string }> => {
+      if (way === 'command') {
+        const flags = purgeBucket ? ['--purge-bucket'] : []
+        return JSON.parse((await tetralog(['compact', folder, ...flags])).stdout)
+      }
+      if (server === undefined) return store.compact({ purgeBucket })
+      const { url, token } = server
+      if (way === 'connected') return (await connected(url, { token })).compact({ purgeBucket })
+      const response = await fetch(`${url}/compactions`, {
+        method: 'POST',
+        headers: { authorization: `Bearer ${token}`, 'content-type': 'application/json' },
+        body: JSON.stringify({ purgeBucket }),
+      })
+      return (await response.json()) as { bucketUntil?: string }
+    }
+    const keep = async () => {
+      await store.delete('e')
+      const until = Number(new Date((await compact()).bucketUntil as string))
+      expect((until - Date.now()) / DAY_MS).toBeCloseTo(8, 1)
+    }
+    expect(await survives(bucket, store, keep)).toBe(true)
+    expect(await (await bucket.restored({ asOf: 0 })).all().count()).toBe(1)
+    const purge = async () => expect(await compact(true)).not.toHaveProperty('bucketUntil')
+    expect(await survives(bucket, store, purge)).toBe(false)
+  },
+)
+
+test('a new machine knows until when they have purged data, and when that has gone', async () => {
+  const bucket = new FolderBucket()
+  const old = await bucket.open()
+  await old.append(EVENT).then(() => old.upload())
+  expect(await old.compact()).not.toHaveProperty('bucketUntil')
+  await old.delete('e')
+  const { bucketUntil } = await old.compact()
+  await old.close()
+  const store = await bucket.open()
+  expect(await store.compact()).toMatchObject({ bucketUntil })
+  await store.close()
+  const brief = await bucket.open({ bucket: { ...bucket.quiet, historyMs: 0 } })
+  expect(await brief.compact()).not.toHaveProperty('bucketUntil')
+})
+
+test('a compaction that need not purge the bucket succeeds while that fails', async () => {
+  allowWarnings('TETRALOG_BUCKET')
+  const bucket = new FolderBucket()
+  const store = await bucket.open()
+  const duringOutage = async () => {
+    const bringBack = bucket.takeAway()
+    await store.delete('e')
+    expect(await store.compact()).toMatchObject({ events: 2, bucketUntil: expect.any(Date) })
+    bringBack()
+    await store.upload()
   }
-  expect(await survives(bucket, store, purge)).toBe(true)
-  const strict = await bucket.open({ bucket: { ...bucket.quiet, deferPurge: false } }, folder)
-  expect(await survives(bucket, strict, () => strict.compact())).toBe(false)
+  expect(await survives(bucket, store, duringOutage)).toBe(true)
 })
 
-test('erase(), rewrap() and rekey end them in spite of deferPurge', { tags: 'slow' }, async () => {
+test.each([
+  ['is damaged', () => 'damaged'],
+  [
+    'has a purge that 0.4.0 deferred',
+    (url: string) => JSON.stringify({ url, purge: true, isRoutine: true, deferPurge: true }),
+  ],
+])('a file BUCKET that %s ends none', async (_, textOf) => {
+  const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+  const store = await bucket.open({}, folder)
+  const restart = async () => {
+    await store.delete('e').then(() => store.close())
+    writeFileSync(join(folder, 'BUCKET'), textOf(bucket.url))
+    await (await bucket.open({}, folder)).compact()
+  }
+  expect(await survives(bucket, store, restart)).toBe(true)
+})
+
+test('erase(), rewrap() and rekey end them without being told', { tags: 'slow' }, async () => {
   const [ofVault, bucket, keys] = [new FolderBucket(), new FolderBucket(), generateKey()]
-  const vault = await ofVault.open({ bucket: { ...ofVault.quiet, deferPurge: true } })
+  const vault = await ofVault.open()
   const store = await openStore(temporaryFolder(), { encryption: { keys, vault } })
   let subjects = 0
   const addKey = () =>
     store.append({ ...EVENT, encrypt: { subject: `${++subjects}` }, payload: 'secret' })
   expect(await survives(ofVault, vault, () => store.erase('1'), addKey)).toBe(false)
   expect(await survives(ofVault, vault, () => store.rewrap(), addKey)).toBe(false)
-  const signed = await bucket.open({ ...SIGNING, bucket: { ...bucket.quiet, deferPurge: true } })
+  const signed = await bucket.open(SIGNING)
   expect(await survives(bucket, signed, () => signed.compact({ rekey: true }))).toBe(false)
 })
 
@@ -156,12 +225,12 @@ test('the filter of a deleted consumer is purged, if an earlier compaction had t
   await store.append({ entity: 'ada', fact: 'f' })
   const consumer = await store.consume('c', { entity: 'ada' }, () => {}, { from: 'start' })
   await consumer.upTo()
-  await store.delete('ada').then(() => store.compact())
+  await store.delete('ada').then(() => store.compact(PURGE))
   await consumer.close().then(() => store.consumers.delete('c'))
-  expect(await survives(bucket, store, () => store.compact())).toBe(false)
+  expect(await survives(bucket, store, () => store.compact(PURGE))).toBe(false)
 })
 
-test('a start with a mistyped prefix does not use up a pending purge', {
+test('a detour to another prefix does not use up a pending purge', {
   tags: 'slow',
 }, async () => {
   allowWarnings('TETRALOG_BUCKET')
@@ -169,8 +238,10 @@ test('a start with a mistyped prefix does not use up a pending purge', {
   const store = await bucket.open({}, folder)
   const detour = async () => {
     await store.delete('e').then(() => store.close())
-    await tetralog(['compact', folder])
-    for (const one of [new FolderBucket(), bucket]) await (await one.open({}, folder)).close()
+    await tetralog(['compact', folder, '--no-bucket', '--purge-bucket'])
+    const other = new FolderBucket()
+    await (await other.open({ bucket: other.after(bucket) }, folder)).close()
+    await (await bucket.open({ bucket: bucket.after(other) }, folder)).close()
   }
   expect(await survives(bucket, store, detour)).toBe(false)
 })
@@ -183,10 +254,10 @@ test.each(['increments/', 'manifests/'])(
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open({}, folder)
     const restart = async () => {
-      await store.compact().then(() => store.append(EVENT))
+      await store.compact(PURGE).then(() => store.append(EVENT))
       await store.close()
       writeFileSync(join(bucket.path, bucket.keys(kind).at(-1) as string), 'damaged')
-      await (await bucket.open({}, folder)).compact()
+      await (await bucket.open({}, folder)).compact(PURGE)
     }
     expect(await survives(bucket, store, restart)).toBe(true)
   },

@@ -7,10 +7,11 @@ import { type BucketOptions, Store, type StoreOptions } from '../../index.js'
 import { storeOptions } from '../../src/open/options.js'
 import { openForCommand } from '../../src/open/path.js'
 import { storeOf } from '../../src/store.js'
-import { EVENT } from '../cluster/nodes.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
+import { EVENT, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { FolderBucket } from './backups.js'
 
@@ -22,20 +23,19 @@ const recordedIn = (bucket: FolderBucket) =>
   JSON.parse(readFileSync(join(bucket.path, bucket.keys('manifests/').at(-1) as string), 'utf8'))
     .settings
 
-/** Opens a store, writes, compacts and closes it. Returns its warnings about settings. */
-const run = (
+/** Opens a store, writes, compacts and closes it. */
+async function run(
   bucket: FolderBucket,
   folder: string,
   given: Partial<BucketOptions> = {},
   options: StoreOptions = {},
-) =>
-  warningsOf('TETRALOG_SETTINGS', async () => {
-    await using store = await Store.open(folder, {
-      ...options,
-      bucket: { ...bucket.quiet, ...given },
-    })
-    await store.append(EVENT).then(() => store.compact())
+): Promise<void> {
+  await using store = await Store.open(folder, {
+    ...options,
+    bucket: { ...bucket.quiet, ...given },
   })
+  await store.append(EVENT).then(() => store.compact())
+}
 
 describe('historyMs', { tags: 'slow' }, () => {
   test('is inherited by the directory, a replacement, a copy and another prefix', async () => {
@@ -43,35 +43,28 @@ describe('historyMs', { tags: 'slow' }, () => {
     await run(bucket, folder)
     expect(recordedIn(bucket).historyMs).toBe(7 * DAY)
     await run(bucket, folder, { historyMs: 90 * DAY })
-    expect(await run(bucket, folder)).toEqual([])
+    await run(bucket, folder)
     rmSync(join(folder, 'BUCKET'))
     await run(bucket, folder)
     const [replacement, copy, moved] = [temporaryFolder(), new FolderBucket(), new FolderBucket()]
     await run(bucket, replacement)
     await Store.restore(bucket.quiet, copy.quiet)
     await run(copy, temporaryFolder())
-    allowWarnings('TETRALOG_BUCKET')
-    await run(moved, replacement)
+    await run(moved, replacement, moved.after(bucket))
     for (const one of [bucket, copy, moved]) expect(recordedIn(one).historyMs).toBe(90 * DAY)
   })
 
-  test.each(['a program', 'a command'])(
-    'that is shortened warns, and %s keeps to it',
-    async (who) => {
-      const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-      await run(bucket, folder, { historyMs: 90 * DAY })
-      expect(await run(bucket, folder, { historyMs: 1 })).toEqual([
-        expect.stringContaining('from 90 days to 1 ms'),
-      ])
-      await run(bucket, folder, { historyMs: 1 })
-      const before = bucket.keys('manifests/')[0]
-      await setTimeout(5)
-      if (who === 'a program') await run(bucket, folder)
-      else expect((await tetralog(['compact', folder, '--bucket', bucket.url])).code).toBe(0)
-      expect(bucket.keys('manifests/')).not.toContain(before)
-      expect(recordedIn(bucket).historyMs).toBe(1)
-    },
-  )
+  test.each(['a program', 'a command'])('that is shortened stays so for %s', async (who) => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await run(bucket, folder, { historyMs: 90 * DAY })
+    await run(bucket, folder, { historyMs: 1 })
+    const before = bucket.keys('manifests/')[0]
+    await setTimeout(5)
+    if (who === 'a program') await run(bucket, folder)
+    else expect((await tetralog(['compact', folder, '--bucket', bucket.url])).code).toBe(0)
+    expect(bucket.keys('manifests/')).not.toContain(before)
+    expect(recordedIn(bucket).historyMs).toBe(1)
+  })
 
   test('that was given while the bucket was away is kept', async () => {
     allowWarnings('TETRALOG_BUCKET')
@@ -85,49 +78,83 @@ describe('historyMs', { tags: 'slow' }, () => {
   })
 })
 
-describe('a recorded protection', { tags: 'slow' }, () => {
+describe("the recorded durability 'bucket'", () => {
+  const SMALL = { durability: 'bucket', segmentMaxBytes: 1 << 20 } as const
   const protect = (bucket: FolderBucket, folder: string) =>
-    run(bucket, folder, { deferPurge: true, localBytes: 1e9 }, { durability: 'bucket' })
-  const ALL = ["durability: 'bucket'", 'deferPurge', 'localBytes'].map((name) =>
-    expect.stringContaining(name),
+    run(bucket, folder, { localBytes: 1e9 }, SMALL)
+  /** Appends an event, and returns whether the bucket had it when the call resolved. */
+  async function waitsFor(bucket: FolderBucket, store: Store): Promise<boolean> {
+    await store.upload()
+    const { position } = await store.append(EVENT)
+    return (await Store.restore(bucket.quiet, temporaryFolder())).position === position
+  }
+
+  test.each(['in place', 'in a shared directory', 'on a new machine', 'without the file BUCKET'])(
+    'applies to a process that leaves it out, %s',
+    async (where) => {
+      const [bucket, first] = [new FolderBucket(), temporaryFolder()]
+      await protect(bucket, first)
+      if (where.includes('BUCKET')) rmSync(join(first, 'BUCKET'))
+      const folder = where.includes('machine') ? temporaryFolder() : first
+      const store = await openStore(folder, {
+        bucket: bucket.quiet,
+        shared: where.includes('shared'),
+      })
+      expect(await waitsFor(bucket, store)).toBe(true)
+      expect(recordedIn(bucket)).toEqual({
+        historyMs: 7 * DAY,
+        isDefaultDurability: true,
+        segmentMaxBytes: 1 << 20,
+      })
+    },
   )
 
-  test.each(['in place', 'on a new machine'])('is dropped with a warning %s', async (where) => {
-    const [bucket, first] = [new FolderBucket(), temporaryFolder()]
-    await protect(bucket, first)
-    expect((await tetralog(['compact', first, '--bucket', bucket.url])).stderr).toBe('')
-    const folder = where === 'in place' ? first : temporaryFolder()
-    expect(await run(bucket, folder)).toEqual(ALL)
-    expect(await run(bucket, folder)).toEqual([])
-  })
-
-  test('is changed without a warning', async () => {
+  test('applies while the bucket is away, as does the size of segments', async () => {
+    allowWarnings('TETRALOG_BUCKET')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     await protect(bucket, folder)
-    const given = { deferPurge: false, localBytes: 2e9 }
-    expect(await run(bucket, folder, given, { durability: 'sync' })).toEqual([])
+    bucket.takeAway()
+    const store = await openStore(folder, { bucket: bucket.quiet })
+    for (const _ of [1, 2, 3])
+      await expect(store.append({ ...EVENT, payload: 'x'.repeat(600_000) })).rejects.toMatchObject({
+        code: 'ERR_BUCKET',
+        written: true,
+      })
+    expect((await store.stats()).segments).toBeGreaterThan(1)
   })
 
-  test('applies as soon as a sharing process opens with it, and one without it is warned', async () => {
+  test('stays off once a process has named another', { tags: 'slow' }, async () => {
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-    const first = await bucket.open({ shared: true }, folder)
-    const given = { ...bucket.quiet, historyMs: 90 * DAY, deferPurge: true, localBytes: 1e9 }
+    await protect(bucket, folder)
+    await run(bucket, folder, {}, { durability: 'sync' })
+    expect(await waitsFor(bucket, await openStore(folder, { bucket: bucket.quiet }))).toBe(false)
+  })
+
+  test('does not apply to a store that becomes a node', { tags: 'slow' }, async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    await protect(bucket, folder)
+    const { store } = await nodeOf(new MemoryJournal(), { folder, bucket: bucket.quiet })
+    expect(await waitsFor(bucket, store)).toBe(false)
+  })
+
+  test('applies as soon as a sharing process opens with it', { tags: 'slow' }, async () => {
+    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
+    const first = await openStore(folder, { shared: true, bucket: bucket.quiet })
+    const given = { ...bucket.quiet, historyMs: 90 * DAY }
     const service = await bucket.open({ shared: true, bucket: given, durability: 'bucket' }, folder)
-    await first.append(EVENT)
-    expect(recordedIn(bucket)).toMatchObject({ historyMs: 90 * DAY, deferPurge: true })
-    const join = () =>
-      Store.open(folder, { shared: true, bucket: bucket.quiet }).then((store) => store.close())
-    expect(await warningsOf('TETRALOG_SETTINGS', join)).toEqual(ALL)
-    await first.close().then(() => service.close())
+    expect(await waitsFor(bucket, first)).toBe(true)
+    await service.close()
+    expect(await waitsFor(bucket, first)).toBe(true)
+    expect(recordedIn(bucket)).toMatchObject({ historyMs: 90 * DAY })
   })
 })
 
-describe("a writer without the store's bucket", { tags: 'slow' }, () => {
+describe('a writer with bucket: false', { tags: 'slow' }, () => {
   const command = async (folder: string) =>
-    storeOf(await openForCommand(folder, storeOptions({ create: false })))
+    storeOf(await openForCommand(folder, storeOptions({ create: false, bucket: false })))
 
   test.each([
-    ['a shared store', (folder: string) => openStore(folder, { shared: true })],
+    ['a shared store', (folder: string) => openStore(folder, { shared: true, bucket: false })],
     ['a command', command],
   ])('that is %s gives up its role, and each append is stored once', async (_, open) => {
     allowWarnings('TETRALOG_BUCKET')
@@ -158,7 +185,7 @@ describe("a writer without the store's bucket", { tags: 'slow' }, () => {
     allowWarnings('TETRALOG_BUCKET')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const first = await bucket.open({ shared: true }, folder)
-    const other = await openStore(folder, { shared: true })
+    const other = await openStore(folder, { shared: true, bucket: false })
     const second = await bucket.open({ shared: true }, folder)
     await first.close()
     await other.append(EVENT)

@@ -158,7 +158,7 @@ async function compete(
         await store.append({ entity: 'gone', fact: 'f' })
         await store.delete('gone')
         await store.compact()
-        await uploader.purge({ number: ++purges, isForced: true })
+        await uploader.purge({ number: ++purges, endsHistory: 'always', mark: undefined })
       }
       const ids = await idsOf(store)
       await uploader.upload()
@@ -283,7 +283,9 @@ describe('a lone writer', () => {
     await upload()
     const early = [...objects.keys()].filter((key) => key.startsWith('manifests/'))
     await upload()
-    await expect(uploader.purge({ number: 1, isForced: true })).rejects.toMatchObject({
+    await expect(
+      uploader.purge({ number: 1, endsHistory: 'always', mark: undefined }),
+    ).rejects.toMatchObject({
       reason: 'refused',
     })
     await upload()

@@ -103,7 +103,7 @@ test.runIf(hasZstd)(
     expect(files.objectsWith('a secret')).not.toEqual([])
     await store.delete('user:1')
     writeFileSync(fatal, '')
-    await failsAs('unreachable', () => store.compact())
+    await failsAs('unreachable', () => store.compact({ purgeBucket: true }))
     await eventually(() => expect(files.objectsWith('a secret')).toEqual([]))
   },
 )

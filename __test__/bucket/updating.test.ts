@@ -36,7 +36,10 @@ test.each<[string, Work]>([
   ['started a consumer', (store) => store.consume('mails', {}, () => {}, { from: 'start' })],
   ['appended', append],
   ['set a value', (store) => store.meta.set('value', 2)],
-  ['purged events', (store) => store.delete(EVENT.entity).then(() => store.compact())],
+  [
+    'purged events',
+    (store) => store.delete(EVENT.entity).then(() => store.compact({ purgeBucket: true })),
+  ],
 ])('the old directory is brought up to date after its successor has %s', async (_, work) => {
   const { bucket, blue, green, run, contents } = await deployed(work)
   const warnings = await warningsOf('TETRALOG_BUCKET', async () =>
@@ -59,13 +62,13 @@ test('a directory keeps its values if its successor may have started without the
   await run(blue, 2)
   {
     // The compaction gives the outdated copy a state log that is newer than the bucket's.
-    await using offline = await openStore(green)
+    await using offline = await openStore(green, { bucket: false })
     await offline.meta.set('value', 3)
     await offline.compact()
   }
   await run(green, 4)
   await failsAs('diverged', () => bucket.open({}, blue))
-  expect(await (await openStore(blue)).meta.get('value')).toBe(2)
+  expect(await (await openStore(blue, { bucket: false })).meta.get('value')).toBe(2)
 })
 
 test('a protected store is brought up to date', async () => {
@@ -122,24 +125,24 @@ test('a directory keeps segments whose only other copy is lost', async () => {
     rmSync(join(bucket.path, key))
   await failsAs('missing', () => bucket.open({}, blue))
   expect(existsSync(join(blue, '.clone'))).toBe(false)
-  expect(await (await openStore(blue)).all().toArray()).toHaveLength(3500)
+  expect(await (await openStore(blue, { bucket: false })).all().toArray()).toHaveLength(3500)
 })
 
 test.each<[string, Work]>([
   ['an event', append],
   ['a value', (store) => store.meta.set('value', 'only here')],
   ['a deletion', (store) => store.delete(EVENT.entity)],
-  ['a pending purge', (store) => store.compact()],
+  ['a pending purge', (store) => store.compact({ purgeBucket: true })],
 ])('a directory with %s that the bucket lacks is refused, and stays as it is', async (_, work) => {
   const { bucket, blue } = await deployed((store) => store.append([EVENT, EVENT]))
-  const store = await openStore(blue)
+  const store = await openStore(blue, { bucket: false })
   await work(store)
   const contents = await contentsOf(store)
   await store.close()
   const keys = bucket.keys()
   await failsAs('diverged', () => bucket.open({}, blue))
   expect(bucket.keys()).toEqual(keys)
-  expect(await contentsOf(await openStore(blue))).toEqual(contents)
+  expect(await contentsOf(await openStore(blue, { bucket: false }))).toEqual(contents)
 })
 
 test('neither a restored point nor a command is brought up to date', async () => {
@@ -148,13 +151,13 @@ test('neither a restored point nor a command is brought up to date', async () =>
   await Store.restore(bucket.quiet, restored, { asOf: 0 })
   await failsAs('diverged', () => bucket.open({}, restored))
   expect((await tetralog(['compact', blue, '--bucket', bucket.url])).code).toBe(1)
-  expect(await (await openStore(blue)).head()).toBe(0)
+  expect(await (await openStore(blue, { bucket: false })).head()).toBe(0)
 })
 
 test('after a takeover, the earlier directories are no ancestors', async () => {
   const { bucket, blue, run } = await deployed(append, {}, (store) => store.meta.set('value', 1))
   const fork = copyOf(blue)
-  const store = await openStore(fork)
+  const store = await openStore(fork, { bucket: false })
   await store.append({ entity: 'other', fact: 'f' }).then(() => store.close())
   await tetralog(['takeover', fork, '--bucket', bucket.url, '--yes'])
   await run(fork, append)

@@ -112,14 +112,6 @@ describe('a store with a bucket', () => {
     expect(await contentsOf(await bucket.open({}, copy))).toEqual(contents)
     expect(compressedFiles(copy)).toHaveLength(compressedFiles(folder).length)
   })
-
-  test('warns if it is written without it', async () => {
-    const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
-    await (await bucket.open({}, folder)).close()
-    expect(await warningsOf('TETRALOG_BUCKET', () => openStore(folder))).toEqual([
-      expect.stringContaining(`without its bucket ${bucket.url}`),
-    ])
-  })
 })
 
 test('a store without a bucket refuses upload(), and has no figures of one', async () => {
@@ -171,7 +163,7 @@ describe('a bucket that fails', () => {
     const signal = AbortSignal.timeout(100)
     const opening = Store.open(folder, { bucket: { url: silent }, signal })
     await expect(opening).rejects.toMatchObject({ name: 'TimeoutError' })
-    expect(await (await openStore(folder)).head()).toBe(0)
+    expect(await (await openStore(folder, { bucket: false })).head()).toBe(0)
   })
 
   test('gets everything again if it was emptied', { tags: 'slow' }, async () => {
@@ -204,14 +196,14 @@ describe('a prefix has one writer', () => {
     const lacksDeletion = await copyAfter((store) => store.append({ entity: 'a', fact: 'f' }))
     const otherDeletion = copyOf(folder)
     await copyAfter((store) => store.delete('e'))
-    const fork = await Store.open(otherDeletion)
+    const fork = await Store.open(otherDeletion, { bucket: false })
     await fork.delete('a')
     await fork.close()
     const keys = bucket.keys()
     for (const one of [other, lacksEvent, lacksDeletion, otherDeletion])
       await failsAs('diverged', () => bucket.open({}, one))
     expect(bucket.keys()).toEqual(keys)
-    expect(await (await openStore(lacksEvent)).head()).toBe(0)
+    expect(await (await openStore(lacksEvent, { bucket: false })).head()).toBe(0)
   })
 
   test('a complete backup goes on with the prefix, although it numbers its state log anew', {

@@ -314,6 +314,7 @@ test('what is a week old is pruned as far as all nodes have it; a node is waited
   const [cluster, began] = [clusterOf(a.store), Date.now()]
   for (const { store } of [b, a]) await clusterOf(store).report()
   await cluster.prune(began)
+  await cluster.noteBackup(cluster.replica.appliedIndex)
   await cluster.prune(began + 6 * DAY_MS)
   expect(journal.items[0]?.n).toBe(1)
   await cluster.prune(began + 8 * DAY_MS)
@@ -332,21 +333,57 @@ test('what is a week old is pruned as far as all nodes have it; a node is waited
   await expectEqual(a.store, b.store)
 })
 
-test('the journal of a single node is pruned only as far as a backup has it', async () => {
+test.each([1, 3])(
+  'the journal of %i nodes is pruned only as far as a backup has it, and is listed until then',
+  async (count) => {
+    const journal = new MemoryJournal()
+    const { store } = await nodeOf(journal)
+    const stores = [store]
+    while (stores.length < count) stores.push((await nodeOf(journal)).store)
+    await store.meta.set('a', 1)
+    const cluster = clusterOf(store)
+    const report = async (): Promise<void> => {
+      for (const one of stores) {
+        await one.sync().then(() => clusterOf(one).replica.save())
+        await clusterOf(one).report()
+      }
+      await store.sync()
+    }
+    await cluster.prune(Date.now() - 8 * DAY_MS)
+    await report()
+    await cluster.prune(Date.now())
+    expect(journal.items[0]?.n).toBe(1)
+    await report()
+    for (const one of stores)
+      expect(await one.problems()).toMatchObject([{ code: 'JOURNAL_NEEDS_BACKUP' }])
+    const folder = await backupOf(store)
+    await eventually(async () => expect(await store.problems()).toEqual([]))
+    await store.append(EVENT)
+    const appended = journal.last
+    await cluster.prune(Date.now() + DAY_MS)
+    await report()
+    await cluster.prune(Date.now() + 20 * DAY_MS)
+    expect(journal.items[0]?.n).toBeGreaterThan(1)
+    expect(journal.items[0]?.n).toBeLessThan(appended)
+    await expectEqual(store, (await nodeOf(journal, { folder })).store)
+  },
+)
+
+test('a compaction says until when the journal has the deleted events', async () => {
   const journal = new MemoryJournal()
   const { store } = await nodeOf(journal)
-  await store.meta.set('a', 1)
   const [cluster, began] = [clusterOf(store), Date.now()]
+  await store.append({ ...EVENT, payload: 'a secret' })
+  expect(await store.compact()).not.toHaveProperty('journalUntil')
+  await store.delete(EVENT.entity)
+  const until = Number((await store.compact()).journalUntil)
+  expect(Math.floor((until - began) / DAY_MS)).toBe(7)
   await cluster.prune(began)
-  await cluster.report()
-  await cluster.prune(began + 8 * DAY_MS)
-  expect(journal.items[0]?.n).toBe(1)
-  const folder = await backupOf(store)
-  await store.append(EVENT)
-  await cluster.report()
-  await cluster.prune(began + 20 * DAY_MS)
-  expect(journal.items[0]?.n).toBeGreaterThan(1)
-  await expectEqual(store, (await nodeOf(journal, { folder })).store)
+  await cluster.replica.save().then(() => cluster.report())
+  await cluster.noteBackup(cluster.savedIndex)
+  await cluster.prune(until)
+  expect(journal.items.some(({ item }) => Buffer.from(item).includes('a secret'))).toBe(false)
+  expect(await store.compact()).not.toHaveProperty('journalUntil')
 })
 
 test.each([

@@ -178,16 +178,12 @@ test('openings that share the directory of a node write through it, and go on wh
   expect(await numbersOf(other.store)).toEqual([0, 1, 2, 3, 4])
 })
 
-test("an opening without the journal is warned, and waits for the node's next process", {
+test("an opening without the journal waits for the node's next process", {
   tags: 'slow',
 }, async () => {
   const journal = new MemoryJournal()
   const { store: first, folder } = await nodeOf(journal, { shared: true })
-  let guest!: Store
-  const warnings = await warningsOf('TETRALOG_SETTINGS', async () => {
-    guest = await openStore(folder, { shared: true })
-  })
-  expect(warnings).toEqual([expect.stringContaining('this process has no journal')])
+  const guest = await openStore(folder, { shared: true })
   await first.close()
   const appends = Promise.all(numbered(5).map((event) => guest.append(event)))
   await sleep(300)

@@ -191,6 +191,7 @@ test('a removed node leaves the metrics, and no longer keeps erased data in the 
   await a.store.compact()
   const hasSecretAfter = async (days: number): Promise<boolean> => {
     for (const { store } of [a, b, a, b, a]) await clusterOf(store).report()
+    await clusterOf(a.store).noteBackup(clusterOf(a.store).savedIndex)
     await clusterOf(a.store).prune(Date.now() + days * DAY_MS)
     return journal.items.some(({ item }) => Buffer.from(item).includes('a secret'))
   }

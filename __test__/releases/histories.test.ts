@@ -137,30 +137,32 @@ describe('of 0.3.0', () => {
   test('deferred purges keep an erasure incomplete only until one purge has been made', async () => {
     allowWarnings('TETRALOG_BUCKET')
     const fixture = new Fixture('0.3.0', 'deferred-purge')
-    const erase = (subject: string, deferPurge: boolean, compacts = false) =>
+    const erase = (subject: string, purgeBucket: boolean) =>
       withKeys(
         fixture,
         { shipped: { subject: 'entity' } },
         async (store) => {
-          if (compacts) await store.compact()
+          await store.compact({ purgeBucket })
           return store.erase(subject)
         },
-        { bucket: { ...bucketOf(fixture), deferPurge }, vaultIsBackedUp: true },
+        { bucket: bucketOf(fixture), vaultIsBackedUp: true },
       )
-    expect(await erase('a', true)).toEqual(erasure(1, 'bucket'))
-    expect(await erase('a', false)).toEqual(erasure(0, 'bucket'))
-    expect(await erase('a', false, true)).toEqual(erasure(0))
-    expect(await erase('b', true)).toEqual(erasure(1))
+    // The program that wrote the fixture is refused at its start, until it leaves the option out.
+    const bucket = { ...bucketOf(fixture), deferPurge: true }
+    await expect(openStore(fixture.path('store'), { bucket })).rejects.toThrow(/leave it out/)
+    expect(await erase('a', false)).toEqual(erasure(1, 'bucket'))
+    expect(await erase('a', true)).toEqual(erasure(0))
+    expect(await erase('b', false)).toEqual(erasure(1))
   })
 
-  test('the first compaction keeps the restore points, although it renews the saved states', async () => {
+  test('the first purge keeps the restore points, although it renews the saved states', async () => {
     allowWarnings('TETRALOG_BUCKET')
     const fixture = new Fixture('0.3.0', 'purged-bucket')
     const store = await openStore(fixture.path('store'), { bucket: bucketOf(fixture) })
     await store.upload()
     const position = await store.head()
     await store.append({ entity: 'later', fact: 'noted' })
-    await store.compact()
+    await store.compact({ purgeBucket: true })
     expect(
       await Store.restore(bucketOf(fixture), temporaryFolder(), { asOf: position }),
     ).toMatchObject({ position })

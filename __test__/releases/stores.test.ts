@@ -112,6 +112,15 @@ describe.each(releasesWith('buckets'))('of %s', (release) => {
     expect((await restored.verify()).ok).toBe(true)
   })
 
+  test('a store is written without its bucket only with bucket: false', async () => {
+    const fixture = new Fixture(release, 'bucket')
+    await expect(openStore(fixture.path('store'))).rejects.toMatchObject({
+      code: 'ERR_BUCKET',
+      reason: 'unconfigured',
+    })
+    await fixture.expectReadings(await openStore(fixture.path('store'), { bucket: false }))
+  })
+
   test('compressed segments are read and purged', async () => {
     const fixture = new Fixture(release, 'compressed')
     expect(compressedFiles(fixture.path('store'))).toHaveLength(2)

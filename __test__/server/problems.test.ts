@@ -132,7 +132,7 @@ test('a bucket is listed during its outage, and while the writer lacks it', asyn
   await store.upload()
   await polled(store).toEqual([])
   await store.close()
-  expect(await listed(await openStore(folder))).toEqual(['BUCKET_UNUSED'])
+  expect(await listed(await openStore(folder, { bucket: false }))).toEqual(['BUCKET_UNUSED'])
 })
 
 test('a node without its journal is listed there and by its clients', async () => {

@@ -15,7 +15,7 @@ export function operatorOf(store, given, { random, note, onWriting }) {
   async function compact() {
     const begunAt = now()
     onWriting()
-    await store.compact({ rekey: random(3) === 0 })
+    await store.compact({ rekey: random(3) === 0, purgeBucket: random(2) === 0 })
     compactedAt = begunAt
     note('compacted')
   }

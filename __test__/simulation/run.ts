@@ -321,9 +321,9 @@ export class Run {
     this.masterKeys.unshift(generateKey())
   }
 
-  /** The option that a directory needs if it has cold segments. */
+  /** The option for a directory that is only checked or repaired, which needs its bucket if it has cold segments. */
   bucketFor(folder: string) {
-    return coldFiles(folder).length > 0 ? this.buckets.of(folder).quiet : undefined
+    return coldFiles(folder).length > 0 ? this.buckets.of(folder).quiet : false
   }
 
   #segmentsWithSecrets(folder: string): string[] {

@@ -17,8 +17,6 @@ import { Run, SETTLING, type Slot, WAYS } from './run.js'
 
 // A read-only store cannot always tell that no expired event was of a projection. The judge compares the state all the same.
 allowWarnings(...EXPECTED_WARNINGS, 'TETRALOG_READ_MODEL_PARTIAL')
-// The judge opens nodes without `localBytes` on purpose. The simulated processes must not raise this warning.
-allowWarnings('TETRALOG_SETTINGS')
 
 const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 /** The time for which each way begins new runs. CI makes one run of each. */

@@ -178,26 +178,23 @@ describe.each([
 
 describe('a bucket', { tags: 'slow' }, () => {
   allowWarnings('TETRALOG_BUCKET')
-  const bucketIn = (folder: string, more: object = {}) => ({
-    url: pathToFileURL(join(folder, 'bucket')).href,
-    ...more,
-  })
+  const bucketIn = (folder: string) => ({ url: pathToFileURL(join(folder, 'bucket')).href })
 
   async function withPlaintext() {
     const [folder, open] = [temporaryFolder(), await releases()]
     await (await open(undefined, { bucket: bucketIn(folder) })).append(shipped('a'))
-    const purge = async (store: Store) => {
+    const purge = async (store: Store, purgeBucket: boolean) => {
       await store.append(shipped('a'))
       await store.redact('a', { upTo: 0 })
-      await store.compact()
+      await store.compact({ purgeBucket })
     }
     return { folder, open, purge }
   }
 
   test('that a compaction has left out is reported until it is purged', async () => {
     const { folder, open, purge } = await withPlaintext()
-    const detached = await open(BY_FIELD)
-    await purge(detached)
+    const detached = await open(BY_FIELD, { bucket: false })
+    await purge(detached, true)
     expect(await detached.erase('a')).toEqual(erasure(1, 'bucket'))
     const store = await open(BY_FIELD, { bucket: bucketIn(folder) })
     await store.compact()
@@ -206,13 +203,13 @@ describe('a bucket', { tags: 'slow' }, () => {
 
   test('whose purge of plaintext is deferred is reported', async () => {
     const { folder, open, purge } = await withPlaintext()
-    const deferring = await open(BY_FIELD, { bucket: bucketIn(folder, { deferPurge: true }) })
-    await purge(deferring)
+    const deferring = await open(BY_FIELD, { bucket: bucketIn(folder) })
+    await purge(deferring, false)
     for (const keys of [1, 0]) expect(await deferring.erase('a')).toEqual(erasure(keys, 'bucket'))
-    const store = await open(BY_FIELD, { bucket: bucketIn(folder, { deferPurge: false }) })
+    const store = await open(BY_FIELD, { bucket: bucketIn(folder) })
     await store.upload()
     expect(await store.erase('a')).toEqual(erasure(0, 'bucket'))
-    await store.compact()
+    await store.compact({ purgeBucket: true })
     expect(await store.erase('a')).toEqual(erasure(0))
   })
 
@@ -226,7 +223,7 @@ describe('a bucket', { tags: 'slow' }, () => {
       return await store.erase('a')
     }
     await eraseWith({ bucket: bucketIn(folder) })
-    expect(await eraseWith({})).toEqual(erasure(1, 'bucket'))
+    expect(await eraseWith({ bucket: false })).toEqual(erasure(1, 'bucket'))
     expect(await eraseWith({ bucket: bucketIn(folder) })).toEqual(erasure(0))
   })
 })

@@ -4,7 +4,7 @@ import { chmodSync, chownSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { tetralog } from '../helpers/command.js'
-import { declaringStore, keys, registered } from '../helpers/encryption.js'
+import { declaringStore, registered } from '../helpers/encryption.js'
 import { filesIn } from '../helpers/keys.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
@@ -87,13 +87,3 @@ test.runIf(process.getuid?.() === 0)(
     expect([statSync(file).uid, modeOf(file)]).toEqual([0, 0o600])
   },
 )
-
-test('the backup of a protected store warns without its keys', async () => {
-  const path = temporaryFolder()
-  await openStore(path, { integrity: { keys } })
-  for (const integrity of [{ keys }, undefined]) {
-    const reader = await openStore(path, { readOnly: true, integrity })
-    const warnings = await warningsOf('TETRALOG_UNCHECKED', () => reader.backup(temporaryFolder()))
-    expect(warnings).toHaveLength(integrity ? 0 : 1)
-  }
-})

@@ -58,7 +58,7 @@ export interface Objection {
 }
 
 const CHOOSE =
-  "To continue with this copy, use an empty prefix. To continue with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions."
+  "To continue with this copy, move it to an empty prefix. To continue with the bucket's history, open an empty directory, which gets none of this copy's later writes and deletions."
 
 const diverged = (problem: string, advice = CHOOSE): Objection => ({
   reason: 'diverged',
@@ -224,7 +224,7 @@ export class PrefixCheck {
     const lack = point && (await this.#lacksBackedUpData(point, moment))
     await this.#refuseLostColdSegments(moment, lack)
     return [
-      this.#commandChangesPrefix(isEmpty),
+      this.#commandTakesPrefix(isEmpty),
       lack ?? this.#undoesRollback(moment),
       isEmpty ? this.#mayBeUnmounted() : this.#overwritesUnreadableHistory(),
       this.#takesColdSegments(moment),
@@ -232,17 +232,12 @@ export class PrefixCheck {
   }
 
   /**
-   * A maintenance command may use only the prefix that its directory already writes to, because commands are often run
+   * A maintenance command may not take a prefix from another directory, because commands are often run
    * on a copy of the store, or with the service's environment variables.
    */
-  #commandChangesPrefix(isEmpty: boolean): Objection | undefined {
-    const { isCommand, holder, recorded = this.#label } = this.#claim
+  #commandTakesPrefix(isEmpty: boolean): Objection | undefined {
+    const { isCommand, holder } = this.#claim
     if (!isCommand) return undefined
-    if (recorded !== this.#label) {
-      const advice =
-        'Correct the URL. If the store has moved, start its service with the new prefix first.'
-      return diverged(`The store uploads to ${recorded}, not to ${this.#label}.`, advice)
-    }
     const { directory, boot, lock } = this.#lease ?? {}
     const isSnapshot =
       directory === holder.directory && boot === holder.boot && lock !== holder.lock
@@ -251,7 +246,7 @@ export class PrefixCheck {
       this.#coldFiles.length > 0 ? " It has the only copy of that directory's cold events." : ''
     return diverged(
       `${this.#label} is the backup of another directory, which would lose it to this one.${cold}`,
-      'To change only this copy, leave out --bucket and unset TETRALOG_BUCKET. If the store has moved here, start its service first.',
+      'To change only this copy, pass --no-bucket instead. If the store has moved here, start its service first.',
     )
   }
 

@@ -9,7 +9,7 @@ const DAY_MS = 86_400_000
 /** Clocks that differ by less than this count as equal. */
 export const TOLERANCE_MS = 5000
 
-export type PointTime = Pick<Point, 'at' | 'skipped' | 'peaks'>
+export type PointTime = Pick<Point, 'at' | 'skipped' | 'peaks' | 'latest'>
 
 /**
  * Returns the earliest and the latest time that the server's clock can show, as estimated from its last response. They
@@ -31,19 +31,23 @@ export function timeAt(bucket: Bucket): number {
   return Math.abs(server - own) < TOLERANCE_MS ? own : server
 }
 
+/** The time of a restore point by whichever clock shows the latest, so that a restore has nothing from after its `asOf`. */
+export const latestTime = ({ at, latest = at }: PointTime): number => Math.max(at, latest)
+
 /** The time by which restore points expire. It never goes back, and no jump moves it by more than a day. */
 export const historyTime = ({ at, skipped = 0 }: PointTime): number => at - skipped
 
 /**
- * Whether a point may have been made after `time`, although it is dated earlier. This can happen if the clock had been
- * set back to before the time of an earlier point (a peak). A peak that is still in the future is ignored, because it
- * shows that the earlier clock was the wrong one.
+ * Whether a point may have been made after `time`, although it is dated earlier. This can happen if the clocks
+ * disagree, or if the clock had been set back to before the time of an earlier point (a peak). A peak that is still in
+ * the future is ignored, because it shows that the earlier clock was the wrong one.
  */
 export function mayBeLaterThan(
-  { at, peaks = [] }: PointTime,
+  { at, latest = at, peaks = [] }: PointTime,
   time: number,
   present: number,
 ): boolean {
+  if (at <= time && latest > time && latest - at >= TOLERANCE_MS) return true
   const isPastAll = time >= present && peaks.every((peak) => peak <= time)
   return at <= time && !isPastAll && peaks.some((peak) => peak <= Math.max(present, time))
 }
@@ -69,8 +73,9 @@ export class HistoryClock {
     this.#warn = warn
   }
 
-  /** Returns the time of a new restore point. */
-  next(): PointTime {
+  /** Returns the time of a new restore point, whose newest event was recorded at `recordedAt`. */
+  next(recordedAt = 0): PointTime {
+    const latest = Math.max(dateNow(), recordedAt)
     const [time, readAt] = [timeAt(this.#bucket), now()]
     const { at: before = time, skipped: earlier = 0, peaks: known = [] } = this.#last ?? {}
     const jump = time - before - Math.round(readAt - (this.#readAt ?? readAt))
@@ -92,7 +97,7 @@ export class HistoryClock {
       this.#warnOf(time, before, 'In case it is wrong, the restore points have aged by only a day.')
     this.#readAt = readAt
     this.#last = { at, ...(skipped !== 0 && { skipped }), ...(peaks.length > 0 && { peaks }) }
-    return this.#last
+    return latest > at ? { ...this.#last, latest } : this.#last
   }
 
   #warnOf(time: number, before: number, advice: string): void {

@@ -31,7 +31,9 @@ export async function copyTo(
   isRollback: boolean,
 ): Promise<RestoredPoint> {
   const { signal } = plan.history
-  const { key, point, next, files, purgedMark, settings } = plan.manifest
+  const { key, point, next, files, deferred, settings } = plan.manifest
+  // The copy has no earlier restore points, so a deferred purge is complete there.
+  const purgedMark = deferred?.mark ?? plan.manifest.purgedMark
   // A rollback omits the directory that wrote the history, so that the new prefix refuses that directory.
   const directory = isRollback ? undefined : plan.manifest.directory
   const before = await greatestLease(target, signal)

@@ -35,6 +35,8 @@ export interface Point {
   readonly skipped?: number
   /** The times of earlier points that are later than `at`, because the clock has been set back since. */
   readonly peaks?: readonly number[]
+  /** The time by the machine's clock, or the newest event's recorded time. It is set only if that is later than `at`. */
+  readonly latest?: number
   readonly log: LogEnd
   /**
    * The end of the state log. `current` is the file `state/CURRENT`, and `link` the start of the last event's chain
@@ -102,9 +104,16 @@ export interface RecordedSettings {
   readonly historyMs?: number | undefined
   readonly localBytes?: number | undefined
   readonly segmentMaxBytes?: number | undefined
-  readonly deferPurge?: true | undefined
   /** Whether its `durability` was 'bucket'. */
-  readonly isDefaultDurability?: true | undefined
+  readonly isDefaultDurability?: boolean | undefined
+}
+
+/** The first manifest after a compaction whose purged data the earlier restore points still have. */
+export interface DeferredPurge {
+  readonly manifest: string
+  readonly at: number
+  /** The removal mark that becomes `purgedMark` when the earlier restore points have expired. */
+  readonly mark: string
 }
 
 export interface Manifest {
@@ -121,6 +130,7 @@ export interface Manifest {
    * log/removal-mark.ts), so while the store still has this one, there is nothing to purge.
    */
   readonly purgedMark?: string | undefined
+  readonly deferred?: DeferredPurge | undefined
   /** For each change of directory, the digest of the previous directory's last restore point, oldest first. */
   readonly handovers?: readonly string[] | undefined
   /** Absent in the manifests of earlier releases. */

@@ -15,6 +15,8 @@ export interface Garbage {
   readonly keys: readonly string[]
   /** Tests whether an increment is garbage. There can be millions of them, so their keys are not collected. */
   readonly hasIncrement?: (key: string) => boolean
+  /** The key of the oldest manifest that stays. */
+  readonly oldest?: string
 }
 
 /**
@@ -31,10 +33,12 @@ export async function findGarbage(
   // The increments within one lease are numbered consecutively across its manifests, so one range for each lease is
   // enough.
   const increments = new Map<string, { readonly next: number; readonly end: number }>()
+  let oldest = newest.key
   try {
     for await (const manifest of history.ancestry(newest)) {
       const { key, next, end = Number.POSITIVE_INFINITY } = manifest
       needed.add(key)
+      oldest = key
       for (const object of objectsOf(manifest)) needed.add(object.key)
       increments.set(leaseOf(key), { next, end: increments.get(leaseOf(key))?.end ?? end })
       if (historyTime(newest.point) - historyTime(manifest.point) >= historyMs) break
@@ -51,7 +55,11 @@ export async function findGarbage(
   }
   const others = FOLDERS.filter((folder) => folder !== 'increments/')
   const keys = (await Promise.all(others.map((folder) => history.keysIn(folder)))).flat()
-  return { keys: keys.filter((key) => !needed.has(key) && leaseOf(key) <= own), hasIncrement }
+  return {
+    keys: keys.filter((key) => !needed.has(key) && leaseOf(key) <= own),
+    hasIncrement,
+    oldest,
+  }
 }
 
 /** Deletes garbage in a background task of its own, because a week of increments can take an hour. */

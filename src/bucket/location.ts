@@ -95,6 +95,10 @@ function pathLocation(text: string, argument: string): PathLocation {
   return { kind: isModule ? 'module' : 'folder', label: pathToFileURL(path).href + slash, path }
 }
 
+/** Whether the `label` of a location names a module. */
+export const isModuleLabel = (label: string): boolean =>
+  label.startsWith('file:') && MODULE_ENDING.test(label)
+
 function pathOfUrl(text: string, argument: string): string {
   if (/[?#]/.test(text)) {
     const problem = "is a file: URL, which has no parameters: write '?' as %3F, and '#' as %23"

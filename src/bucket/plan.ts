@@ -1,7 +1,7 @@
 // Chooses the restore point for a time or a position, and fetches its objects.
 import { bucketError, bucketReason, invalidArgument } from '../base/errors.js'
 import { now, wait } from '../base/platform.js'
-import { mayBeLaterThan, timeAt } from './clock.js'
+import { latestTime, mayBeLaterThan, timeAt } from './clock.js'
 import {
   type Increment,
   objectsOf,
@@ -27,16 +27,16 @@ export interface TransferProgress {
 const INCREMENT_WEIGHT = 64 << 10
 
 /** Returns a positive number if a point is after `asOf`, 0 if it matches exactly, and a negative number otherwise. */
-function excess({ at, log }: Point, asOf: AsOf): number {
+function excess(point: Point, asOf: AsOf): number {
   if (asOf === undefined) return -1
-  return 'time' in asOf ? at - asOf.time : log.events - 1 - asOf.position
+  return 'time' in asOf ? latestTime(point) - asOf.time : point.log.events - 1 - asOf.position
 }
 
 const hasAmbiguousTime = ({ bucket }: BucketHistory, point: Point, asOf: AsOf): boolean =>
   asOf !== undefined && 'time' in asOf && mayBeLaterThan(point, asOf.time, timeAt(bucket))
 
-const describe = ({ at, log }: Point): string =>
-  `${new Date(at).toISOString()}, ${log.events === 0 ? 'before the first event' : `at position ${log.events - 1}`}`
+const describe = (point: Point): string =>
+  `${new Date(latestTime(point)).toISOString()}, ${point.log.events === 0 ? 'before the first event' : `at position ${point.log.events - 1}`}`
 
 export async function newestOrMissing(history: BucketHistory): Promise<KeyedManifest> {
   const newest = await history.newest()
@@ -114,7 +114,7 @@ async function refuseUnreached(
 export class Plan {
   readonly history: BucketHistory
   readonly manifest: KeyedManifest
-  /** Whether the next point was left out because a clock had been set back, so that it may be later than `asOf`. */
+  /** Whether the next point was left out because a clock was wrong, so that it may be later than `asOf`. */
   endsBeforeAmbiguousPoint = false
   /** The number of the manifest's last increment, plus one. */
   readonly #end: number
@@ -160,7 +160,7 @@ export class Plan {
     if (hasAmbiguousTime(history, oldest.point, asOf))
       throw invalidArgument(
         'options.asOf',
-        `cannot be found, because ${history.bucket.label} was written with a clock that was behind: pass a position`,
+        `cannot be found, because ${history.bucket.label} was written with a clock that was wrong: pass a position`,
       )
     throw invalidArgument(
       'options.asOf',

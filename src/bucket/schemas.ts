@@ -11,6 +11,7 @@ const matching = (pattern: RegExp) => v.pipe(v.string(), v.regex(pattern))
 const keyIn = (folder: Folder) => v.custom<string>((key) => isKeyIn(folder, key))
 
 const COUNT = upTo(Number.MAX_SAFE_INTEGER)
+const TIME = upTo(8.64e15)
 const HEX = matching(/^(?:[0-9a-f]{2}){1,256}$/)
 const ID = matching(/^[0-9a-f-]{36}$/)
 
@@ -24,9 +25,10 @@ const FILE = {
 
 const POINT = v.object({
   store: ID,
-  at: upTo(8.64e15),
+  at: TIME,
   skipped: v.optional(v.pipe(v.number(), v.safeInteger())),
   peaks: v.optional(v.array(COUNT)),
+  latest: v.optional(TIME),
   log: v.object(END),
   state: v.optional(v.object({ ...END, current: HEX, link: v.optional(HEX) })),
   tombstones: COUNT,
@@ -51,7 +53,6 @@ export const SETTINGS = v.pipe(
     historyMs: v.optional(COUNT),
     localBytes: v.optional(COUNT),
     segmentMaxBytes: v.optional(COUNT),
-    deferPurge: v.optional(v.boolean()),
     isDefaultDurability: v.optional(v.boolean()),
   }),
 )
@@ -60,6 +61,7 @@ export const RESTORED_POINT = v.object({ point: POINT, span: SPAN })
 
 export const MANIFEST = v.object({
   settings: v.optional(SETTINGS),
+  deferred: v.optional(v.object({ manifest: keyIn('manifests/'), at: TIME, mark: v.string() })),
   handovers: v.optional(v.array(HEX)),
   point: POINT,
   next: COUNT,

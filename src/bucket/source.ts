@@ -2,13 +2,14 @@
 import { LOST_LINK_START } from '../base/lost-link.js'
 import { dateNow } from '../base/platform.js'
 import type { NativePin, NativeStore } from '../native/binding.js'
+import { BATCH, ROW } from '../native/layouts.js'
 import type { PointTime } from './clock.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'
 
 export type SourceEngine = Pick<
   NativeStore,
-  'pin' | 'fence' | 'hasOffloadingDue' | 'noteOffloading'
+  'pin' | 'eventAsync' | 'fence' | 'hasOffloadingDue' | 'noteOffloading'
 >
 
 export interface LocalFile {
@@ -23,6 +24,35 @@ export interface LocalFile {
 
 type Lineage = Pick<Point, 'link' | 'tombstone' | 'lost'>
 
+/** Follows the recorded time of a store's newest event, which may come from another clock than this machine's. */
+export class RecordedTime {
+  readonly #engine: SourceEngine
+  #events = 0
+  #time = 0
+
+  constructor(engine: SourceEngine) {
+    this.#engine = engine
+  }
+
+  /** Continues from the bucket's newest point, whose last event may be cold by now, and so must not be read. */
+  resumeAt({ log, latest = 0 }: Point): void {
+    this.#events = log.events
+    this.#time = latest
+  }
+
+  /** Returns the time in milliseconds. If the last of the `events` is hidden or damaged, an earlier one counts. */
+  async upTo(events: number): Promise<number> {
+    if (events === this.#events) return this.#time
+    const batch = await this.#engine.eventAsync(events - 1).catch(() => null)
+    this.#events = events
+    if (batch === null) return this.#time
+    const view = new DataView(batch.buffer, batch.byteOffset, batch.length)
+    const row = view.getUint32(BATCH.rowsAt, true)
+    this.#time = Math.floor(view.getFloat64(row + ROW.recordedAtUs, true) / 1000)
+    return this.#time
+  }
+}
+
 /** The store's files, pinned at one moment. They keep their disk space until `release()` is called. */
 export class Moment {
   readonly pin: NativePin
@@ -36,11 +66,12 @@ export class Moment {
   static async of(
     engine: SourceEngine,
     store: string,
-    timeOf = (): PointTime => ({ at: dateNow() }),
+    timeOf = async (_events: number): Promise<PointTime> => ({ at: dateNow() }),
   ): Promise<Moment> {
     const pin = await engine.pin()
     try {
-      const [time, tombstones, { log, state, current }] = [timeOf(), pin.tombstones(), pin.point()]
+      const [tombstones, { log, state, current }] = [pin.tombstones(), pin.point()]
+      const time = await timeOf(log.events)
       const link = state && (await pin.stateLink(state.events))
       return new Moment(pin, {
         store,

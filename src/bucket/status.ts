@@ -1,7 +1,7 @@
 // What the uploader reports to the store's thread.
 import type { ErrorData } from '../base/error-data.js'
 import { dateNow } from '../base/platform.js'
-import type { RecordedSettings } from './format.js'
+import type { DeferredPurge, RecordedSettings } from './format.js'
 
 export interface UploadStatus {
   /** The settings that the store had when the lease was last taken. */
@@ -20,6 +20,7 @@ export interface UploadStatus {
   readonly purged: number
   /** The removal mark as of the last complete purge: see `removalMark()`. Undefined until the lease is held. */
   readonly purgedMark?: string | undefined
+  readonly deferred?: DeferredPurge | undefined
   readonly problem: ErrorData | undefined
   /** Whether `problem` blocks uploads. A lost cold segment or undeleted garbage does not. */
   readonly isBlocked: boolean

@@ -3,12 +3,22 @@
 import { fromNative, hasCode } from '../base/errors.js'
 import { invariant } from '../base/invariant.js'
 import { dateNow, now } from '../base/platform.js'
+import type { HistoryEnd } from '../log/bucket-backup.js'
+import { DEFAULT_HISTORY_MS } from '../log/restore-points.js'
 import { PrefixCheck, type PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { HistoryClock } from './clock.js'
 import { lostObject } from './cold-reads.js'
 import { StoredFiles } from './files.js'
-import { encodeManifest, type HistorySpan, objectsOf, type RecordedSettings } from './format.js'
+import {
+  type DeferredPurge,
+  encodeManifest,
+  type HistorySpan,
+  type Manifest,
+  objectsOf,
+  type Point,
+  type RecordedSettings,
+} from './format.js'
 import { Collector, findGarbage } from './garbage.js'
 import { BucketHistory, type KeyedManifest } from './history.js'
 import { Increments } from './increments.js'
@@ -21,12 +31,7 @@ import {
   type LeaseWaitOptions,
 } from './lease.js'
 import { OffloadBatch } from './offloading.js'
-import {
-  DEFAULT_HISTORY_MS,
-  type GivenSettings,
-  laterSettings,
-  settingsAfter,
-} from './recorded-settings.js'
+import { type GivenSettings, laterSettings, settingsAfter } from './recorded-settings.js'
 import type { Moment } from './source.js'
 
 /** Matches the name of a log segment that a compaction has rewritten. */
@@ -35,14 +40,13 @@ const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
 /** The minimum time that each manifest allows for offloading. */
 const OFFLOAD_MS = 10_000
 
-/** A compaction's request to purge the bucket. See `removalMark()` for the marks. */
+/** Tells the uploader of a compaction. See `removalMark()` for the marks. */
 export interface Purge {
   /** Identifies the request. Each purge has a greater number than the previous one. */
   readonly number: number
-  /** Whether to delete the earlier restore points even if the store has removed no data. */
-  readonly isForced: boolean
-  /** The store's current removal mark, or undefined if removed data may stay in the bucket for `historyMs`. */
-  readonly mark?: string | undefined
+  readonly endsHistory: HistoryEnd
+  /** The store's current removal mark, or undefined if it cannot be read. */
+  readonly mark: string | undefined
   /** Equals `mark` if the local files no longer have any of the removed data, and is undefined otherwise. */
   readonly purgedMark?: string | undefined
 }
@@ -69,8 +73,8 @@ export class Tenure {
   readonly increments: Increments
   readonly clock: HistoryClock
   readonly collector: Collector
-  /** The position of the newest event that the bucket had when the lease was taken. */
-  readonly adoptedPosition: number
+  /** The newest restore point that the bucket had when the lease was taken. */
+  readonly adoptedPoint: Point | undefined
   /** The settings that the store had when the lease was taken. */
   readonly adoptedSettings: RecordedSettings
   /** Set if the last manifest names a cold segment whose object is gone. */
@@ -102,6 +106,7 @@ export class Tenure {
   /** The key of a missing object that has been uploaded again. A warning is given once the lease is confirmed. */
   #repairedKey: string | undefined
   #purgedMark: string | undefined
+  #deferred: DeferredPurge | undefined
   /** The number of the latest purge that has ended the earlier restore points. */
   #lastPurge: number | undefined
 
@@ -123,7 +128,7 @@ export class Tenure {
     this.lease = lease
     this.increments = new Increments(bucket, lease.id, this.signal)
     this.clock = new HistoryClock(bucket, point, this.#historyMs, warn)
-    this.adoptedPosition = (head?.point.log.events ?? 0) - 1
+    this.adoptedPoint = head?.point
     this.#bucket = bucket
     this.#history = new BucketHistory(bucket, this.signal)
     this.collector = new Collector(this.#history, times, (error) => onCollection(error, this))
@@ -132,6 +137,7 @@ export class Tenure {
     this.#adopted = head?.span
     this.#handovers = handovers
     this.#purgedMark = head ? head.manifest.purgedMark : firstMark
+    this.#deferred = head?.manifest.deferred
   }
 
   /** Takes over the bucket. The order of these steps is what makes that safe: see docs/internals/bucket.md. */
@@ -202,8 +208,9 @@ export class Tenure {
     return false
   }
 
-  get purgedMark(): string | undefined {
-    return this.#purgedMark
+  /** Which removed data the restore points no longer have, and which they lose as they expire. */
+  get purges(): Pick<Manifest, 'purgedMark' | 'deferred'> {
+    return { purgedMark: this.#purgedMark, deferred: this.#deferred }
   }
 
   /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
@@ -215,8 +222,8 @@ export class Tenure {
   }
 
   /**
-   * Uploads a manifest for a moment, whose increments must all have been sent. If a `purge` has something to remove,
-   * its first manifest has no parent, which ends all earlier restore points. Returns the segments that may leave the
+   * Uploads a manifest for a moment, whose increments must all have been sent. If a `purge` must end the earlier restore
+   * points, its first manifest has no parent. Returns the segments that may leave the
    * disk once the lease is confirmed.
    */
   async putManifest(
@@ -241,10 +248,14 @@ export class Tenure {
         signal,
       )
     const files = this.#files.list()
-    const hasRemoved = purge?.mark !== undefined && purge.mark !== this.#purgedMark
-    const purges =
-      purge !== undefined && purge.number !== this.#lastPurge && (purge.isForced || hasRemoved)
+    // A failed request may still arrive, so each attempt uses a new key.
+    const key = manifestKey(this.lease.id, ++this.#manifests)
+    const purges = purge !== undefined && this.#endsHistory(purge)
     const purgedMark = purges ? purge.purgedMark : this.#purgedMark
+    const mark = purge?.purgedMark
+    const defers = mark !== undefined && mark !== purgedMark && mark !== this.#deferred?.mark
+    const earlier = purges ? undefined : this.#deferred
+    const deferred = defers ? { manifest: key, at: moment.point.at, mark } : earlier
     const { holder, times } = this.#candidate
     const manifest = {
       point: moment.point,
@@ -252,12 +263,11 @@ export class Tenure {
       ...(parent && !purges && { parent }),
       directory: holder.directory,
       purgedMark,
+      deferred,
       ...(this.#handovers.length > 0 && { handovers: this.#handovers }),
       settings: this.#settings,
       files,
     }
-    // A failed request may still arrive, so each attempt uses a new key.
-    const key = manifestKey(this.lease.id, ++this.#manifests)
     invariant(parent === undefined || parent.manifest < key, 'a manifest sorts after its parent')
     await this.#bucket.put(key, encodeManifest(manifest), signal)
     const base = this.#base
@@ -265,17 +275,24 @@ export class Tenure {
     const isShortcut =
       areComplete &&
       !purges &&
+      !defers &&
       this.#missingKey === undefined &&
       base?.jumps === jumps &&
       beganAt - base.at < times.manifestMs
     if (!isShortcut) this.#base = { key, at: beganAt, jumps }
     this.#newest = { ...manifest, key, end: undefined }
     this.#purgedMark = purgedMark
+    this.#deferred = deferred
     if (purges) this.#lastPurge = purge.number
     this.#writtenAt = this.#comparedAt = now()
     this.#repairedKey ??= this.#missingKey
     this.#missingKey = undefined
     return batch
+  }
+
+  #endsHistory({ number, endsHistory, mark }: Purge): boolean {
+    if (endsHistory === 'never' || number === this.#lastPurge) return false
+    return endsHistory === 'always' || mark === undefined || mark !== this.#purgedMark
   }
 
   /** Checks the objects on which the next manifest builds, so that those which are gone are uploaded again. */
@@ -334,6 +351,10 @@ export class Tenure {
     const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)
     void this.collector.delete(garbage).then(() => {
       this.lease.inherited.collectedAt = dateNow()
+      if (this.#deferred !== undefined && this.#deferred.manifest <= (garbage.oldest ?? '')) {
+        this.#purgedMark = this.#deferred.mark
+        this.#deferred = undefined
+      }
       if (hasPurged && server?.keepsVersions)
         warn(
           `${label} keeps old versions of deleted objects, so the purged data remains there until those expire. Make sure that a lifecycle rule expires noncurrent versions, or that soft delete is short enough.`,

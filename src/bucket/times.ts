@@ -1,4 +1,5 @@
 // The intervals of the backup, in milliseconds. They affect only waiting times, never safety.
+import { COLLECT_MS } from '../log/restore-points.js'
 
 export interface Times {
   /** The time between renewals of a lease. */
@@ -24,5 +25,5 @@ export const TIMES: Times = {
   retryMs: 5000,
   sealedMs: 60_000,
   manifestMs: 3_600_000,
-  collectMs: 86_400_000,
+  collectMs: COLLECT_MS,
 }

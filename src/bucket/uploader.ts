@@ -24,7 +24,7 @@ import type { Bucket } from './backends/bucket.js'
 import { randomId } from './keys.js'
 import { LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
-import { Moment, type SourceEngine } from './source.js'
+import { Moment, RecordedTime, type SourceEngine } from './source.js'
 import { firstStatus, type UploadStatus } from './status.js'
 import { StatusReporter, type UploaderJob } from './status-reporter.js'
 import { type Purge, Tenure, type WriterCandidate } from './tenure.js'
@@ -79,6 +79,7 @@ export class Uploader {
   readonly #hooks: UploaderHooks
   readonly #ended: Promise<void>
   readonly #reporter: StatusReporter
+  readonly #recordedTime: RecordedTime
   readonly #rounds: Task
   readonly #starting = new Waiters<void>()
   readonly #uploads = new Waiters<UploadRequest>()
@@ -109,6 +110,7 @@ export class Uploader {
   ) {
     this.#bucket = bucket
     this.#engine = engine
+    this.#recordedTime = new RecordedTime(engine)
     this.#settings = settings
     this.#hooks = hooks
     this.#reporter = new StatusReporter(
@@ -142,7 +144,7 @@ export class Uploader {
       await this.#await(this.#uploads, { round: this.#nextRound, position })
   }
 
-  /** Removes from the bucket what a compaction has purged. If that fails, it rejects but keeps retrying. */
+  /** Uploads a compaction, and deletes the objects that it makes obsolete. If that fails, it rejects but keeps retrying. */
   purge(purge: Purge): Promise<void> {
     this.#purge = purge
     this.#failed = NOT_FAILED
@@ -293,9 +295,11 @@ export class Uploader {
     this.#engine.fence(undefined)
     this.#reporter.update({
       adoptedSettings: tenure.adoptedSettings,
-      purgedMark: tenure.purgedMark,
+      ...tenure.purges,
     })
-    this.#reporter.tookLease(tenure.adoptedPosition)
+    const { adoptedPoint } = tenure
+    if (adoptedPoint !== undefined) this.#recordedTime.resumeAt(adoptedPoint)
+    this.#reporter.tookLease((adoptedPoint?.log.events ?? 0) - 1)
     this.#starting.resolve(() => true)
     void tenure.lease.keep(times, tenure.signal, (error) =>
       this.#recordOutcome('lease', error, tenure),
@@ -309,7 +313,9 @@ export class Uploader {
     const [completeAt, purge] = [dateNow(), this.#duePurge]
     const onConfirmed = await this.#hooks.beforePinning()
     const { store, isNode, times } = this.#settings
-    const moment = await Moment.of(this.#engine, store, () => tenure.clock.next())
+    const moment = await Moment.of(this.#engine, store, async (events) =>
+      tenure.clock.next(await this.#recordedTime.upTo(events)),
+    )
     const putManifest = (signal: AbortSignal): Promise<OffloadBatch> => {
       const localBytes = this.#isClosing ? undefined : this.#settings.localBytes
       return tenure.putManifest(moment, purge, localBytes, signal)
@@ -353,7 +359,7 @@ export class Uploader {
           moment.release()
         }
         if (purge !== undefined || this.#isCollectionDue(tenure))
-          await tenure.collect(purge, () => purge && this.#notePurged(purge.number, tenure))
+          await tenure.collect(purge, () => this.#noteCollected(purge, tenure))
         this.#collectedPurge = purge?.number ?? this.#collectedPurge
         batch.throwIfFailed()
       })
@@ -401,8 +407,9 @@ export class Uploader {
     })
   }
 
-  #notePurged(purged: number, { purgedMark }: Tenure): void {
-    this.#reporter.update({ purged, purgedMark })
+  #noteCollected(purge: Purge | undefined, { purges }: Tenure): void {
+    const purged = Math.max(purge?.number ?? 0, this.#reporter.progress.purged)
+    this.#reporter.update({ purged, ...purges })
     this.#purges.resolve((number) => number <= purged)
   }
 

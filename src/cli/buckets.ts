@@ -1,6 +1,6 @@
 // The options that name a store's bucket and control uploads to it.
 
-import type { BucketOptions } from '../types/index.js'
+import type { BucketOptions, StoreOptions } from '../types/index.js'
 import { byteCount, type Options, type OptionValues, UsageError, variable } from './command.js'
 import { secondsOf } from './filters.js'
 import { withFlag } from './flag-names.js'
@@ -15,9 +15,18 @@ export const BUCKET = {
   },
 } as const satisfies Options
 
+/** The option of all commands that may become the writer of a store. */
+export const NO_BUCKET = {
+  'no-bucket': {
+    type: 'boolean',
+    help: 'change a store without its bucket, as you would a copy; ignores TETRALOG_BUCKET',
+  },
+} as const satisfies Options
+
 /** The options of a command that keeps uploading. */
 export const UPLOADS = {
   ...BUCKET,
+  ...NO_BUCKET,
   'bucket-interval': {
     type: 'string',
     value: 'TIME',
@@ -28,14 +37,15 @@ export const UPLOADS = {
     value: 'TIME',
     help: 'how far back a restore can go; default: what the store has recorded, or 7d',
   },
-  'defer-purge': {
-    type: 'boolean',
-    help: 'keep the restore points at a compaction; purged data leaves the bucket with --bucket-history',
+  'bucket-moved-from': {
+    type: 'string',
+    value: 'URL',
+    help: 'the bucket that the store has used so far, to move its backup to --bucket',
   },
   durability: {
     type: 'string',
     value: 'LEVEL',
-    help: "'bucket' makes appends and consumers wait until their events are uploaded; default: 'sync'",
+    help: "'bucket' makes appends and consumers wait until their events are uploaded; default: what the store has recorded, or 'sync'",
   },
   'local-bytes': {
     type: 'string',
@@ -46,7 +56,9 @@ export const UPLOADS = {
 
 /** Returns the bucket from the flags or the environment, or undefined if neither names one. */
 export function bucketOf(values: OptionValues<typeof UPLOADS>): BucketOptions | undefined {
-  const url = values.bucket ?? variable('TETRALOG_BUCKET')
+  if (values['no-bucket'] && values.bucket !== undefined)
+    throw new UsageError('--bucket and --no-bucket contradict each other: remove one')
+  const url = values['no-bucket'] ? undefined : (values.bucket ?? variable('TETRALOG_BUCKET'))
   const duration = (name: 'bucket-interval' | 'bucket-history'): number | undefined => {
     const text = values[name]
     if (text === undefined) return undefined
@@ -61,22 +73,28 @@ export function bucketOf(values: OptionValues<typeof UPLOADS>): BucketOptions | 
   return url === undefined ? undefined : { url, intervalMs, historyMs }
 }
 
-/** Like `bucketOf()`, for a command that keeps uploading. */
-export function uploadsOf(values: OptionValues<typeof UPLOADS>): BucketOptions | undefined {
-  const bucket = bucketOf(values)
+/** Like `bucketOf()`, but returns `false` for --no-bucket. */
+export const writerBucketOf = (values: OptionValues<typeof UPLOADS>): StoreOptions['bucket'] =>
+  bucketOf(values) ?? (values['no-bucket'] ? false : undefined)
+
+/** Like `writerBucketOf()`, for a command that keeps uploading. */
+export function uploadsOf(values: OptionValues<typeof UPLOADS>): StoreOptions['bucket'] {
+  const bucket = writerBucketOf(values)
   const localBytes =
     byteCount(values['local-bytes'], '--local-bytes') ??
-    byteCount(variable('TETRALOG_LOCAL_BYTES'), 'TETRALOG_LOCAL_BYTES')
-  if (bucket === undefined && localBytes !== undefined)
+    (bucket === false
+      ? undefined
+      : byteCount(variable('TETRALOG_LOCAL_BYTES'), 'TETRALOG_LOCAL_BYTES'))
+  if (!bucket && localBytes !== undefined)
     throw new UsageError('--local-bytes needs --bucket or TETRALOG_BUCKET')
-  const { 'defer-purge': deferPurge, durability = 'sync' } = values
+  const { 'bucket-moved-from': movedFrom, durability = 'sync' } = values
   if (durability !== 'sync' && durability !== 'bucket')
     throw new UsageError(`--durability must be 'sync' or 'bucket', not '${durability}'`)
-  if (bucket === undefined && (deferPurge || durability === 'bucket'))
+  if (!bucket && (movedFrom || durability === 'bucket'))
     throw new UsageError(
-      `${deferPurge ? '--defer-purge' : '--durability bucket'} needs --bucket or TETRALOG_BUCKET`,
+      `${movedFrom ? '--bucket-moved-from' : '--durability bucket'} needs --bucket or TETRALOG_BUCKET`,
     )
-  return bucket && { ...bucket, localBytes, deferPurge }
+  return bucket && { ...bucket, localBytes, movedFrom }
 }
 
 const FLAGS = new Map(

@@ -14,7 +14,7 @@ import { isUnfinishedClone, isVacant } from '../open/staging.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
 import type { BucketOptions } from '../types/index.js'
-import { BUCKET, bucketOf, withBucketFlags } from './buckets.js'
+import { BUCKET, bucketOf, NO_BUCKET, withBucketFlags } from './buckets.js'
 import { type Invocation, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { createStore } from './new-store.js'
@@ -23,7 +23,10 @@ import { connect, explainServerError, refuseServerOptions, SERVER } from './serv
 /** Options of all commands that take a directory or a URL for DIR. */
 export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
 
-type StoreCall = Invocation<typeof STORE & typeof SIGNER>
+/** Options of the commands that change the store. */
+export const WRITTEN_STORE = { ...KEYS, ...BUCKET, ...NO_BUCKET, ...SERVER } as const
+
+type StoreCall = Invocation<typeof WRITTEN_STORE & typeof SIGNER>
 type Work<T> = (store: Store) => Promise<T>
 
 export const MAX_PAYLOAD_BYTES = 48 * 1024 * 1024
@@ -60,7 +63,7 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       ...defaults,
       integrity: await readKeys(call.values, path),
       bucket: settings,
-      segmentMaxBytes: settings?.segmentMaxBytes ?? defaults.segmentMaxBytes,
+      skipsBucket: call.values['no-bucket'],
     }
     if (create && bucket !== undefined && call.values.bucket === undefined)
       await refuseImplicitRestore(path, bucket, signal)
@@ -112,8 +115,9 @@ async function withStore<T>(
 ): Promise<T> {
   const location = call.args[0] as string
   const isServer = isServerUrl(location)
-  if (isServer && call.values.bucket !== undefined)
-    throw new UsageError('--bucket is for a directory: a server has its own, so leave it out')
+  for (const flag of ['bucket', 'no-bucket'] as const)
+    if (isServer && call.values[flag] !== undefined)
+      throw new UsageError(`--${flag} is for a directory: a server has its own, so leave it out`)
   if (isServer) refuseKeyOptions(call.values)
   else refuseServerOptions(call)
   const store = isServer

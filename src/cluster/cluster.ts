@@ -17,16 +17,17 @@ import type { DeclaringContext } from '../features/encryption/declaration-record
 import { UNDELETING } from '../features/encryption/undeletions.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { DECLARATION } from '../log/personal/read/clear-data.js'
-import type { ClusterStats } from '../types/index.js'
+import type { ClusterStats, Problem } from '../types/index.js'
 import type { NodeContext } from './bootstrap.js'
 import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
 import { ClusterChanges } from './changes.js'
 import { problemOf } from './errors.js'
+import { randomId } from './items.js'
 import { LEASES, LeaseManager } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
-import { noteBackup, prune } from './pruning.js'
+import { backupProblems, deletedDataUntil, noteBackup, PRUNE_MS, prune } from './pruning.js'
 import { removeReplaced } from './removal.js'
 import { type ChangedValues, Replica, type SavedIndex } from './replica.js'
 import { NodeRequests, REQUESTS } from './requests.js'
@@ -34,13 +35,14 @@ import { TICKETS, Tickets } from './tickets.js'
 import type { TimeoutJournal } from './timeout-journal.js'
 
 const TICK_MS = 1000
-const PRUNE_MS = { first: 60_000, later: 3_600_000 } as const
 /** A report is recent enough for comparing clocks if this node was up to date at most this long before it arrived. */
 const FRESH_MS = 3000
 /** How long closing waits for the node's last report. */
 const LAST_REPORT_MS = 1000
 /** The state value that each compaction sets. The engine chooses this name. */
 const FINAL = 'final'
+/** The state value that asks all nodes to purge their buckets. It has the run that asks, and a random id. */
+const PURGE = 'purgeBuckets'
 
 /** Creates a task that runs only when it is woken. Each report does that, and so repeats what has failed. */
 function onDemandTask({ session }: DeletionContext, what: string, step: () => Promise<void>): Task {
@@ -170,7 +172,7 @@ export class Cluster {
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
       else if (name === DECLARATION) await this.#context.declaration.reload()
       else if (name === UNDELETING) this.#context.declaration.undeletions.recoverLater()
-      else if (name === FINAL) this.#compaction.wake()
+      else if (name === FINAL || name === PURGE) this.#compaction.wake()
     }
   }
 
@@ -255,8 +257,25 @@ export class Cluster {
       this.#context.state,
       this.members.reports,
       this.replica.appliedIndex,
+      this.#context.addon.deletionEpoch,
       time,
     )
+  }
+
+  /** A state log that cannot be read is reported as damage instead. */
+  problems(time = dateNow()): Promise<Problem[]> {
+    const { journal } = this.replica.appliedIndex
+    return backupProblems(this.#context.state, journal, time).catch(() => [])
+  }
+
+  deletedDataUntil(time = dateNow()): Promise<number | undefined> {
+    const { state, addon } = this.#context
+    return deletedDataUntil(state, this.replica.appliedIndex.journal, addon.deletionEpoch, time)
+  }
+
+  requestPurge(): Promise<void> {
+    const request = Buffer.from(`${this.members.run} ${randomId()}`)
+    return this.#context.state.set('node', PURGE, request, -1)
   }
 
   noteBackup(appliedIndex: Pick<AppliedIndex, 'journal' | 'n'>): Promise<void> {
@@ -265,13 +284,21 @@ export class Cluster {
       : Promise.resolve()
   }
 
-  /** Purges from this node's files what the latest compaction on any node made final, unless that is already done. */
+  /**
+   * Purges from this node's files what the latest compaction on any node made final, unless that is already done. If
+   * another node has asked for it since, the bucket is purged too.
+   */
   async #compact(): Promise<void> {
-    const value = await this.#context.state.get('node', FINAL)
-    const last = value && Buffer.from(value).toString('hex')
-    if (last === undefined || last === this.replica.compacted) return
-    await compactFinal(this.#context)
-    this.replica.compacted = last
+    const read = async (name: string) =>
+      Buffer.from((await this.#context.state.get('node', name)) ?? [])
+    // The request comes first, because it is written after the compaction that it refers to.
+    const request = (await read(PURGE)).toString()
+    const final = (await read(FINAL)).toString('hex')
+    const [doneFinal = '', doneRequest = ''] = this.replica.compacted?.split('/') ?? []
+    const purgeBucket = request !== doneRequest && !request.startsWith(this.members.run)
+    if (final !== doneFinal || purgeBucket) await compactFinal(this.#context, purgeBucket)
+    if (final !== doneFinal || request !== doneRequest)
+      this.replica.compacted = `${final}/${request}`
   }
 
   /** Validates and commits the appends that another node has forwarded. */

@@ -1,7 +1,7 @@
-// Removes the journal entries that no node needs any more.
+// Removes the journal entries that all nodes and a backup have.
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
-import type { Journal } from '../types/index.js'
+import type { Journal, Problem } from '../types/index.js'
 import type { AppliedIndex } from './chain.js'
 import { REPORTS, type Report } from './members.js'
 
@@ -13,16 +13,36 @@ const FORGET_NODE_MS = 30 * DAY_MS
 /** The shortest time between two samples of where the journal ends. */
 const SAMPLE_MS = DAY_MS / 4
 
+export const PRUNE_MS = { first: 60_000, later: 3_600_000 } as const
+
+/** The journal's last entry and the store's deletion epoch at one time. Earlier releases recorded no epoch. */
+type Sample = readonly [at: number, item: number, deletionEpoch?: number]
+
 /** The replicated state of pruning. */
 interface PruningRecord {
   readonly journal: string
   /**
    * Samples of the journal's last entry, oldest first. Entries have no timestamps, so their age is judged from these.
    */
-  readonly ends: readonly (readonly [at: number, item: number])[]
+  readonly ends: readonly Sample[]
   /** The last entry that a backup covers. */
   readonly backup?: number
+  /** The deletion epoch up to which the journal no longer has the deleted events. */
+  readonly prunedEpoch?: number
 }
+
+function recordIn(bytes: Uint8Array | undefined, journal: string): PruningRecord {
+  const stored = bytes && (decodeRecord(bytes) as PruningRecord)
+  return stored?.journal === journal ? stored : { journal, ends: [] }
+}
+
+const readRecord = async (state: StateLog, journal: string): Promise<PruningRecord> =>
+  recordIn(await state.get('node', 'pruning'), journal)
+
+const isOldAt =
+  (now: number) =>
+  ([at]: Sample): boolean =>
+    now - at >= KEPT_MS
 
 function changeRecord(
   state: StateLog,
@@ -30,8 +50,8 @@ function changeRecord(
   change: (record: PruningRecord) => PruningRecord,
 ): Promise<Uint8Array | undefined> {
   return state.change('node', 'pruning', (bytes) => {
-    const stored = bytes && (decodeRecord(bytes) as PruningRecord)
-    const next = change(stored?.journal === journal ? stored : { journal, ends: [] })
+    const stored = recordIn(bytes, journal)
+    const next = change(stored)
     return next === stored ? bytes : encodeRecord(next)
   })
 }
@@ -56,31 +76,65 @@ function withoutFutureSamples(ends: PruningRecord['ends'], now: number): Pruning
 }
 
 /**
- * Removes the entries that are older than `KEPT_MS` and that all nodes have saved. If there is only one node, a backup
- * must cover them too, so that two copies remain.
+ * Removes the entries that are older than `KEPT_MS` and that all nodes have saved. A backup must cover them too,
+ * because the nodes' disks may all be lost together.
  */
 export async function prune(
   journal: Journal,
   state: StateLog,
   reports: ReadonlyMap<string, Report>,
   appliedIndex: AppliedIndex,
+  deletionEpoch: number,
   now: number,
 ): Promise<void> {
-  const isOld = ([at]: PruningRecord['ends'][number]): boolean => now - at >= KEPT_MS
+  const isOld = isOldAt(now)
   const noted = await changeRecord(state, appliedIndex.journal, (record) => {
     const samples = withoutFutureSamples(record.ends, now)
     if (now - (samples.at(-1)?.[0] ?? 0) < SAMPLE_MS) return record
     const needed = samples.slice(Math.max(samples.findLastIndex(isOld), 0))
-    return { ...record, ends: [...needed, [now, appliedIndex.n]] }
+    return { ...record, ends: [...needed, [now, appliedIndex.n, deletionEpoch]] }
   })
-  const { ends, backup = 0 } = decodeRecord(noted as Uint8Array) as PruningRecord
-  const copies: number[] = []
+  const { ends, backup = 0, prunedEpoch = 0 } = recordIn(noted, appliedIndex.journal)
+  const copies = [backup]
   for (const [id, report] of reports) {
     if (now - report.at >= FORGET_NODE_MS) await state.set('node', REPORTS + id, undefined, -1)
     else copies.push(report.journal === appliedIndex.journal ? report.item : 0)
   }
-  if (copies.length < 2) copies.push(backup)
   // The entry at a node's applied index is kept, because the node compares its hash to detect a changed journal.
   const below = Math.min(ends.findLast(isOld)?.[1] ?? 0, ...copies)
-  if (below > 1) await journal.prune(below)
+  if (below <= 1) return
+  await journal.prune(below)
+  const epoch = ends.findLast(([, item]) => item <= below)?.[2] ?? 0
+  if (epoch > prunedEpoch)
+    await changeRecord(state, appliedIndex.journal, (record) => ({ ...record, prunedEpoch: epoch }))
+}
+
+/** Returns the problem of a journal whose old entries no backup covers. */
+export async function backupProblems(
+  state: StateLog,
+  journal: string,
+  now: number,
+): Promise<Problem[]> {
+  const { ends, backup = 0 } = await readRecord(state, journal)
+  const item = ends.findLast(isOldAt(now))?.[1] ?? 0
+  if (item <= Math.max(backup, 1)) return []
+  const message = `The journal keeps growing, because it is pruned only as far as a backup reaches, and ${backup === 0 ? 'there is none' : `the last one is more than ${KEPT_MS / DAY_MS} days old`}. Give a node a bucket, or run 'tetralog backup' on one regularly.`
+  return [{ code: 'JOURNAL_NEEDS_BACKUP', message }]
+}
+
+/**
+ * Returns the time by which the events that were deleted up to an epoch leave the journal, if all nodes and a backup have
+ * their entries by then. Returns undefined if they have left it.
+ */
+export async function deletedDataUntil(
+  state: StateLog,
+  journal: string,
+  deletionEpoch: number,
+  now: number,
+): Promise<number | undefined> {
+  const { ends, prunedEpoch = 0 } = await readRecord(state, journal)
+  if (deletionEpoch <= prunedEpoch) return undefined
+  const sample = ends.find(([, , epoch = 0]) => epoch >= deletionEpoch)
+  const sampledAt = sample?.[0] ?? now + SAMPLE_MS + PRUNE_MS.later
+  return Math.max(sampledAt + KEPT_MS, now) + PRUNE_MS.later
 }

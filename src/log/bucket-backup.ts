@@ -4,9 +4,11 @@ import type { BucketStats } from '../types/index.js'
 /** The statistics that the uploader reports. `coldBytes` comes from the engine instead. */
 export type UploadStats = Omit<BucketStats, 'coldBytes'>
 
+/** Whether a compaction ends the earlier restore points: in any case, only if data was removed, or not at all. */
+export type HistoryEnd = 'always' | 'ifRemoved' | 'never'
+
 export interface PurgingCompaction<T> {
-  /** Whether the purge removes the earlier restore points even if no data was removed from the store. */
-  readonly isForced: boolean
+  readonly endsHistory: HistoryEnd
   compact(): Promise<T>
   /**
    * Called after `compact()`. Returns the store's removal mark (see removal-mark.ts) if the compaction has purged all
@@ -15,11 +17,17 @@ export interface PurgingCompaction<T> {
   purgedMark(): Promise<string | undefined>
 }
 
+/** Why a bucket may still have data that a compaction has purged, and until when, in milliseconds since 1970. */
+export interface OutstandingPurge {
+  /** The purge is `pending`, or `deferred` until the restore points expire, or the writer is `detached` from the bucket. */
+  readonly bucket: 'pending' | 'deferred' | 'detached'
+  readonly bucketUntil: number
+}
+
 export interface BucketBackup {
-  /** Whether the store was opened with `durability: 'bucket'`. */
+  /** Whether the store's `durability` is 'bucket', by its options or its recorded settings. */
   readonly isDefaultDurability: boolean
-  /** Returns why the bucket may still have data that a compaction has purged, or undefined if it has none. */
-  outstandingPurge(): Promise<'pending' | 'deferred' | undefined>
+  outstandingPurge(): Promise<OutstandingPurge | undefined>
   stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */
   upload(): Promise<void>
@@ -29,8 +37,8 @@ export interface BucketBackup {
    */
   confirm(position: number): Promise<number>
   /**
-   * Runs a compaction, and then purges the bucket, even if the compaction failed. If the bucket fails, `purged` rejects
-   * and the purge continues in the background.
+   * Runs a compaction, and then uploads its result, even if the compaction failed. If the bucket fails, `purged` rejects
+   * and the work continues in the background.
    */
   purgeAfter<T>(compaction: PurgingCompaction<T>): Promise<{ result: T; purged: Promise<void> }>
   /** Sets a timeout for `close()`, which applies even while uploads are making progress. */

@@ -19,7 +19,7 @@ export interface BucketRecord {
   readonly url: string
   /** Set until the bucket at `url` has accepted this directory as its writer. */
   readonly isPending?: true | undefined
-  /** Whether a compaction has begun, and the data that it removes has not yet been purged from the bucket. */
+  /** Whether a compaction that must purge the bucket has begun, and the bucket still has the data that it removes. */
   readonly purge: boolean
   /**
    * Set if the pending purge is not forced: it removes the earlier restore points only if data was removed from the
@@ -32,8 +32,7 @@ export interface BucketRecord {
   readonly historyMs?: number | undefined
   readonly localBytes?: number | undefined
   readonly segmentMaxBytes?: number | undefined
-  readonly deferPurge?: true | undefined
-  readonly isDefaultDurability?: true | undefined
+  readonly isDefaultDurability?: boolean | undefined
   /**
    * The numbers of the segments in which a repair has discarded damaged events. They are kept until the bucket has the
    * repaired files.
@@ -55,6 +54,12 @@ export const withPurge = (record: BucketRecord, isForced: boolean): BucketRecord
   former: record.former && withPurge(record.former, isForced),
 })
 
+/** Up to 0.4.0 every compaction was recorded as a purge, and `deferPurge` said that it must keep the restore points. */
+type EarlierRecord = BucketRecord & { readonly deferPurge?: true }
+
+const upgraded = ({ deferPurge, ...record }: EarlierRecord): BucketRecord =>
+  deferPurge && record.isRoutine ? { ...record, purge: false, isRoutine: undefined } : record
+
 export async function readBucketRecord(directory: string): Promise<BucketRecord | undefined> {
   const path = join(directory, BUCKET_FILE)
   const text = await readFileAtMost(path, SMALL_FILE_BYTES)
@@ -63,14 +68,14 @@ export async function readBucketRecord(directory: string): Promise<BucketRecord 
       error.code === 'ENOENT' ? undefined : Promise.reject(fromSystem(path, error)),
     )
   try {
-    const record = text === undefined ? undefined : (parseJson(text) as BucketRecord)
-    if (record === undefined || typeof record.url === 'string') return record
+    const record = text === undefined ? undefined : (parseJson(text) as EarlierRecord)
+    if (record === undefined) return undefined
+    if (typeof record.url === 'string') return upgraded(record)
   } catch {
     // Invalid JSON is handled below, like any other damage.
   }
-  // The file is damaged, so assume that a purge is due. A needless purge only costs restore points, whereas a missed
-  // one would keep erased data.
-  return { url: '', purge: true }
+  // The file is damaged. It still shows that the store has a bucket, but nobody is known to have asked for a purge.
+  return { url: '', purge: false }
 }
 
 export async function writeBucketRecord(directory: string, record: BucketRecord): Promise<void> {
@@ -97,5 +102,3 @@ export async function coldSegmentsIn(directory: string): Promise<string[]> {
 export async function hasColdSegments(directory: string): Promise<boolean> {
   return (await coldSegmentsIn(directory)).length > 0
 }
-
-export const NEEDS_ITS_BUCKET = 'Keep that prefix, which has the only copy of its cold segments.'

@@ -1,11 +1,14 @@
 // Computes the removal mark, a string that changes whenever data is removed from the store. If the mark is the same as
-// at the bucket's last purge, a compaction can keep the bucket's restore points. See docs/internals/bucket.md.
+// at the bucket's last purge, no restore point has removed data. See docs/internals/bucket.md.
 import { randomBytes } from '../base/platform.js'
 import type { WriterContext } from './context.js'
 import type { NewValue } from './writer.js'
 
 /** The engine changes this value whenever it drops values or snapshots that the program has replaced or removed. */
 const DROPPED = 'dropped'
+
+/** The mark of a store from which nothing has been removed. */
+export const NOTHING_REMOVED = '0.0.'
 
 /**
  * Returns a value whose write changes the mark. Write it with any removal of data that the engine cannot distinguish

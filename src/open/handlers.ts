@@ -124,7 +124,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
   handle(logCalls.WRITER_PROBLEMS, async (context) => ({
-    ...(await writerReport(context)),
+    ...(await writerReport(context, context.cluster?.problems())),
     bucket: context.bucket?.stats(),
   })),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),

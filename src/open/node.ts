@@ -236,7 +236,8 @@ async function withNode<T>(
   integrity: Integrity | undefined,
   work: (native: NativeNode, store: string) => Promise<T>,
 ): Promise<T> {
-  const options = { ...settings({}), create: false, integrity }
+  // The work changes only the node's place in its journal, which the next upload includes.
+  const options = { ...settings({}), create: false, integrity, skipsBucket: true }
   const engine = await runWithProgress(
     { signal: undefined, onProgress: undefined },
     (opening) => openFiles(path, options, opening, () => {}, {}),

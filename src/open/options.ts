@@ -21,18 +21,17 @@ import { DURABILITY } from '../native/layouts.js'
 import { type SimulatedTime, simulatedTimeOf } from '../native/manual-time.js'
 import type { ProgressOptions } from '../native/progress.js'
 import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
-import { type BucketSettings, bucketSettings } from './bucket/options.js'
+import { type BucketChoice, bucketChoice } from './bucket/options.js'
 
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
 /** The engine's settings, and those that only the TypeScript code uses. */
-export interface EngineOptions extends NativeOptions {
+export interface EngineOptions extends NativeOptions, BucketChoice {
   readonly upcast: Upcast | undefined
   readonly schemas: PayloadSchemas | undefined
   /** Not validated yet: `openEncrypting()` validates and removes it. */
   readonly encryption?: unknown
-  readonly bucket?: BucketSettings | undefined
   /** The option before its secrets are read: `openWithKeys()` turns it into `integrity`. */
   readonly givenIntegrity?: CheckedIntegrity | undefined
 }
@@ -98,7 +97,8 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
   }
   const isDefaultDurability = fields.durability === 'bucket' && !given.readOnly
   if (isDefaultDurability && node !== undefined) throw notOnNodes()
-  if (isDefaultDurability && fields.bucket === undefined) throw withoutBucket()
+  const { bucket, skipsBucket } = bucketChoice(fields.bucket)
+  if (isDefaultDurability && bucket === undefined) throw withoutBucket()
   const segmentMaxBytes = given.segmentMaxBytes || undefined
   return {
     shared: shared === true,
@@ -108,11 +108,14 @@ export function storeOptions(options: StoreOptions<unknown> | undefined): OpenOp
     ...given,
     // A node need not sync each append: the journal makes it durable, and what the disk loses is read from there again.
     ...(node && { node, durability: given.durability || DURABILITY.interval }),
-    ...(fields.bucket !== undefined && {
+    ...(skipsBucket && { skipsBucket }),
+    ...(bucket && {
       bucket: {
-        ...bucketSettings(fields.bucket, 'options.bucket'),
+        ...bucket,
         segmentMaxBytes,
-        isDefaultDurability: fields.durability === undefined ? undefined : isDefaultDurability,
+        // A node has no use for a recorded `durability: 'bucket'`.
+        isDefaultDurability:
+          fields.durability === undefined && node === undefined ? undefined : isDefaultDurability,
       },
     }),
     ...(lockTimeoutMs !== undefined && {
@@ -156,10 +159,9 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
   }
 }
 
-export interface CheckedRepairOptions extends ProgressOptions {
+export interface CheckedRepairOptions extends ProgressOptions, BucketChoice {
   readonly dryRun: boolean
   readonly cut: boolean
-  readonly bucket: BucketSettings | undefined
   readonly givenIntegrity: CheckedIntegrity | undefined
 }
 
@@ -178,7 +180,7 @@ export function repairOptions(options: RepairOptions | undefined): CheckedRepair
     givenIntegrity: hasKeys ? integrityIn(given, 'options') : undefined,
     dryRun: given.dryRun === undefined ? false : boolean(given.dryRun, 'options.dryRun'),
     cut: given.cut === undefined ? false : boolean(given.cut, 'options.cut'),
-    bucket: given.bucket === undefined ? undefined : bucketSettings(given.bucket, 'options.bucket'),
+    ...bucketChoice(given.bucket),
     signal: optionalSignal(given.signal),
     onProgress: progressListener(given.onProgress),
   }

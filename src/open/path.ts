@@ -41,7 +41,7 @@ export function openForCommand(
   { shared: _, ...options }: OpenOptions,
 ): Promise<StoreContext> {
   // Only a shared writer can give its role to a process that has the store's bucket. But it needs room for its `LINK`.
-  if (options.bucket === undefined && existsSync(join(path, BUCKET_FILE)))
+  if (options.skipsBucket && existsSync(join(path, BUCKET_FILE)))
     return openShared(path, options, { joinsAny: true }).catch((error: unknown) => {
       if (!hasCode(error, 'ERR_DISK_FULL')) throw error
       return openUnshared(path, options, true)

@@ -4,7 +4,6 @@ import { toDamage } from '../base/errors.js'
 import { type Integrity, readIntegrity } from '../base/integrity.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { parseJson } from '../base/platform.js'
-import { warn } from '../base/warnings.js'
 import { readBucketRecord } from '../log/bucket-record.js'
 import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
@@ -12,8 +11,8 @@ import { type NativeObjects, repair as nativeRepair } from '../native/binding.js
 import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
 import { withObjects } from './bucket/cold.js'
+import { bucketRefusal } from './bucket/refusal.js'
 import {
-  losesData,
   type RepairRun,
   recordSalvaged,
   refuseOtherPrefix,
@@ -36,36 +35,16 @@ type NativeReport = Omit<RepairReport, 'kept' | 'lost'> & {
   lostValues: readonly (Pick<LostValue, 'kind'> & { readonly name: string | null })[]
 }
 
-/** Repairs a store for a program. The command calls `repair()`, and words the warning itself. */
-export async function repairAndWarn(
-  directory: string,
-  options: CheckedRepairOptions,
-): Promise<RepairReport> {
-  const report = await repair(directory, options)
-  const unused =
-    options.bucket === undefined && losesData(report) && (await recordedBucket(directory))
-  if (unused) {
-    warn(
-      'TETRALOG_BUCKET',
-      report.dryRun
-        ? `This repair would lose data that the backup in ${unused} may still have: set the option bucket, to fetch the damaged files from it.`
-        : `The repair has lost data that the backup in ${unused} may still have. To get it back, call Store.restore() with an empty directory. To continue with this directory instead, use an empty prefix.`,
-    )
-  }
-  return report
-}
-
-/** Names the bucket to which a directory has uploaded, if there is one. */
-export async function recordedBucket(directory: string): Promise<string | undefined> {
-  // The repair itself says what is wrong with a directory that cannot be read.
-  const record = await readBucketRecord(directory).catch(() => undefined)
-  return record && (record.url || 'a bucket')
-}
-
 export async function repair(
   directory: string,
-  { dryRun, cut, bucket, givenIntegrity, ...progressOptions }: CheckedRepairOptions,
+  { dryRun, cut, bucket, skipsBucket, givenIntegrity, ...progressOptions }: CheckedRepairOptions,
 ): Promise<RepairReport> {
+  if (bucket === undefined) {
+    // The repair itself says what is wrong with a directory that cannot be read.
+    const record = await readBucketRecord(directory).catch(() => undefined)
+    const refusal = bucketRefusal(directory, record, { skipsBucket })
+    if (refusal !== undefined) throw refusal
+  }
   const integrity =
     givenIntegrity &&
     (await unlessAborted(readIntegrity(givenIntegrity, directory), progressOptions.signal))

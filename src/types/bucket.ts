@@ -6,9 +6,9 @@
  * - `'unreachable'`: it does not respond, or keeps failing. A retry may succeed.
  * - `'refused'`: it denies access, is full, or does not exist.
  * - `'locked'`: another store is writing to this prefix. A retry may succeed.
- * - `'diverged'`: it holds a different history from this store's.
+ * - `'diverged'`: it holds a different history from this store's, or the store uploads to another prefix.
  * - `'missing'`: an object that the store needs is missing or has the wrong contents.
- * - `'unconfigured'`: the call needs a bucket, but the store was opened without one.
+ * - `'unconfigured'`: the store or the call needs a bucket, but the options name none.
  */
 export type BucketReason =
   | 'unreachable'

@@ -6,8 +6,13 @@ export interface CompactOptions {
   /** Reports what would be purged, and changes nothing. This also works on a store opened with `readOnly`. */
   readonly dryRun?: boolean | undefined
   /**
+   * Purges the bucket now too, and on a node those of all nodes. If any data was deleted or replaced, this ends all
+   * earlier restore points. Default: `false`, so they last for `historyMs`.
+   */
+  readonly purgeBucket?: boolean | undefined
+  /**
    * In a protected store, also rewrites every file that depends on a key other than the first in `integrity.keys`. Use
-   * it to retire an old key.
+   * it to retire an old key. It also ends the earlier restore points of the store's bucket.
    */
   readonly rekey?: boolean | undefined
   /** Aborting it stops the compaction, which rejects with `signal.reason`. The next compaction does the rest. */
@@ -24,6 +29,16 @@ export interface Compacted {
   readonly bytes: number
   /** The number of log files that were rewritten. A dry run does not count small files that would only be merged. */
   readonly segments: number
+  /**
+   * The time until which the restore points in the store's bucket keep deleted data, provided that a writer with the
+   * bucket runs. Present only if they have any.
+   */
+  readonly bucketUntil?: Date
+  /**
+   * The time until which the journal keeps deleted data, provided that all nodes and a backup have those entries by then.
+   * Present only on a node whose journal has any.
+   */
+  readonly journalUntil?: Date
   /**
    * The number of old files that could not be removed, and so still contain the purged data. This happens on Windows
    * while a read or another process uses a file. They are removed when the store is next opened or compacted. Present

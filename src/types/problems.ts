@@ -7,8 +7,9 @@
  * - `WRITER_FAILING`: nothing can be written, for example because the disk is full or a sync has failed.
  * - `WRITER_UNREACHABLE`: the server, or the process that writes the shared directory, does not answer.
  * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
- * - `BUCKET_UNUSED`: the store has a continuous backup, but its writer was opened without the bucket.
+ * - `BUCKET_UNUSED`: the store has a continuous backup, but its writer was opened with `bucket: false`.
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
+ * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
  * - `VAULT_FAILING`: the vault has one of these problems, or is not the store's.
  * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
  * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, or a failing event
@@ -30,6 +31,7 @@ export type ProblemCode =
   | 'BUCKET_FAILING'
   | 'BUCKET_UNUSED'
   | 'JOURNAL_FAILING'
+  | 'JOURNAL_NEEDS_BACKUP'
   | 'VAULT_FAILING'
   | 'CONSUMER_STOPPED'
   | 'CONSUMER_FAILING'

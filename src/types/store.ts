@@ -81,7 +81,8 @@ export interface ManualTime {
  */
 export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> {
   /**
-   * When an append resolves. `'bucket'` is also the default of consumers and SQL projections. Default: `'sync'`.
+   * When an append resolves. `'bucket'` is also the default of consumers and SQL projections, and the store records
+   * it. Default: `'bucket'` if that is recorded, or else `'sync'`.
    *
    * On a cluster node, an acknowledged append is always in the journal. This option then applies only to the local
    * copy, and defaults to `'interval'`.
@@ -117,10 +118,11 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
    * Backs the store up continuously to S3 or another bucket. If the directory is empty, the store is first restored
    * from the bucket. A failing bucket does not stop appends.
    *
-   * Only the writing process uploads. With `shared`, a process that has this option takes that role from one that
-   * lacks it. With `readOnly`, it is needed only to read events that `localBytes` has moved off the disk.
+   * Once a store has a bucket, it is not written without it. `false` allows that, and is meant for a copy of the
+   * directory. With `shared`, a process without this option can join a running writer, but never becomes the writer.
+   * With `readOnly`, it is needed only to read events that `localBytes` has moved off the disk.
    */
-  readonly bucket?: BucketOptions | undefined
+  readonly bucket?: BucketOptions | false | undefined
   /**
    * Whether to create a store if the path has none. Set it to `false` so that a mistyped path is an error, and nothing
    * is created. Default: `true`.
@@ -316,10 +318,10 @@ export interface RepairOptions {
    */
   readonly cut?: boolean | undefined
   /**
-   * The store's bucket, from which damaged log files are fetched. Pass it to the first repair, because a repair without
-   * it gives up the damaged events permanently.
+   * The store's bucket, from which damaged log files are fetched. It is required if the store has one. `false` repairs
+   * without it, which gives up the damaged events, so that a prefix that has them then refuses the directory.
    */
-  readonly bucket?: BucketOptions | undefined
+  readonly bucket?: BucketOptions | false | undefined
   /** The keys of a protected store. Only data with a valid MAC is kept. */
   readonly keys?: Secret | undefined
   /** Accepts older events without MACs. See {@link IntegrityOptions.legacy}. */

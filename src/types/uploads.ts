@@ -31,15 +31,15 @@ export interface BucketOptions extends BucketAddress {
    */
   readonly intervalMs?: number | undefined
   /**
-   * How far back a restore can go, in milliseconds. A {@link Store.compact} that purges deleted data ends the earlier
-   * restore points. Default: the value that the store has recorded, or else 7 days.
+   * How far back a restore can go, in milliseconds. Data that a compaction has purged stays in the bucket for that long,
+   * unless it is called with `purgeBucket`. Default: the value that the store has recorded, or else 7 days.
    */
   readonly historyMs?: number | undefined
   /**
-   * Keeps the restore points at a compaction. The purged data then stays in the bucket until `historyMs` has passed. It
-   * has no effect on a vault, or on a compaction with `rekey`. Default: `false`.
+   * The URL to which the store has uploaded so far, as the refusal of another `url` shows it. It allows the backup to
+   * move from there to `url`, and has no effect afterwards.
    */
-  readonly deferPurge?: boolean | undefined
+  readonly movedFrom?: string | undefined
   /**
    * How many bytes of the newest log files to keep on disk. Older files become *cold*: they exist only in the bucket,
    * and reads fetch their events from there. With 0, every full file becomes cold. Indexes always stay on disk.
@@ -70,8 +70,9 @@ export interface BucketStats {
 /** The options of {@link Store.restore}. */
 export interface RestoreOptions {
   /**
-   * Restores the last upload at or before this time or position. A deletion has no position, so pass a time to go back
-   * before one. A position that the backup has not reached is refused. Default: the newest upload.
+   * Restores the last upload at or before this time or position. The result has no event that was recorded after the
+   * time. A deletion has no position, so pass a time to go back before one.
+   * A position that the backup has not reached is refused. Default: the newest upload.
    */
   readonly asOf?: Date | number | undefined
   /**
@@ -88,6 +89,6 @@ export interface RestoreOptions {
 export interface RestorePoint {
   /** The position of the newest event, or -1 if there is none. */
   readonly position: number
-  /** When the store was in this state. */
+  /** When the store was in this state. If the clocks of its machine and the bucket disagree, the later one counts. */
   readonly at: Date
 }

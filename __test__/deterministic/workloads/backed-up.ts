@@ -35,14 +35,17 @@ const anySettings = () => ({
   intervalMs: pick([1000, 3_600_000]),
   historyMs: pick([0, 7 * DAY_MS]),
   localBytes: pick([0, 0, undefined]),
-  deferPurge: chance(0.2),
 })
 
 export class Service {
   path: string
   prefix: string
+  /** The prefix that the operator has told the service to leave. */
+  formerPrefix: string | undefined
   /** Whether the last start got past `open()`. With a slow bucket, that happens before the prefix has answered. */
   hasOpened = false
+  /** Makes the service rely on the settings that its directory has recorded. */
+  omitsSettings = false
   /** The position of each entity whose append has resolved, or has reached the consumer. */
   readonly confirmed = new Map<string, number>()
   /** The entities whose deletion was uploaded. */
@@ -65,8 +68,10 @@ export class Service {
   }
 
   #open(process: Process): Promise<Store> {
-    const bucket = { ...addressOf(this.prefix), ...this.#settings }
-    const options: StoreOptions = { bucket, durability: 'bucket', segmentMaxBytes: 1 << 20 }
+    const movedFrom = this.formerPrefix && addressOf(this.formerPrefix).url
+    const bucket = { ...addressOf(this.prefix), ...this.#settings, movedFrom }
+    const own = { durability: 'bucket', segmentMaxBytes: 1 << 20 } as const
+    const options: StoreOptions = { bucket, ...(!this.omitsSettings && own) }
     note(
       `start ${this.path.slice(folder.length)} with ${this.prefix}, and a clock that is ${process.skewMs} ms ahead`,
     )
@@ -139,12 +144,21 @@ export class Service {
   async killUnderLoad(): Promise<void> {
     await this.start()
     void this.run((store) => this.#order(store))
-    if (chance(0.5)) void this.run((store) => this.deleteSome(store).then(() => store.compact()))
+    if (chance(0.5)) void this.run((store) => this.deleteAndCompact(store))
     await sleep(spread(5, 2000))
     await this.stop('kill')
   }
 
-  async deleteSome(store: Store): Promise<void> {
+  get keepsHistory(): boolean {
+    return this.#settings.historyMs > 0
+  }
+
+  async deleteAndCompact(store: Store, purgeBucket = chance(0.5)): Promise<void> {
+    await this.#deleteSome(store)
+    await store.compact({ purgeBucket })
+  }
+
+  async #deleteSome(store: Store): Promise<void> {
     const entities = [...this.confirmed.keys()].filter(() => chance(0.2))
     for (const entity of entities) {
       this.#excuse(entity)

@@ -3,7 +3,7 @@
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Store } from '../../../index.js'
-import { readBucketRecord } from '../../../src/log/bucket-record.js'
+import { hasColdSegments, readBucketRecord } from '../../../src/log/bucket-record.js'
 import { commandSettings } from '../../../src/open/bucket/options.js'
 import { storeOptions } from '../../../src/open/options.js'
 import { openForCommand } from '../../../src/open/path.js'
@@ -12,6 +12,7 @@ import { between, chance, pick, spread } from '../random.js'
 import { fail, inside, note, Process, schedule, sim, sleep } from '../scheduler.js'
 import { boot } from '../seams/addon.js'
 import { bucket, createBucket, keysBelow } from '../seams/bucket.js'
+import type { Failure } from '../world.js'
 import { addressOf, anyClock, newPath, Service, unlessRefused } from './backed-up.js'
 
 const FOREIGN = 'foreign'
@@ -19,14 +20,15 @@ const FOREIGN = 'foreign'
 /** Runs a maintenance command as the command line does, in a process of its own. Returns whether it was accepted. */
 async function command(
   path: string,
-  prefix: string,
+  prefix: string | undefined,
   work: (store: Store) => Promise<unknown>,
 ): Promise<boolean> {
   const process = new Process('command', anyClock())
   const run = async () => {
-    const settings = await commandSettings(addressOf(prefix), path)
-    const options = storeOptions({ create: false, segmentMaxBytes: settings.segmentMaxBytes })
-    const store = storeOf(await openForCommand(path, { ...options, bucket: settings }))
+    const settings =
+      prefix === undefined ? undefined : await commandSettings(addressOf(prefix), path)
+    const options = { ...storeOptions({ create: false }), bucket: settings }
+    const store = storeOf(await openForCommand(path, options))
     await work(store).finally(() => store.close())
     return true
   }
@@ -56,14 +58,70 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
     return pick(copies)
   }
   let prefixes = 0
+  let hasLostObject = false
   const emptyPrefix = () => `other${++prefixes}`
   const replaceDisk = (): void => {
     rmSync(service.path, { recursive: true })
     service.path = newPath()
   }
+  /** Stops the service after its directory has recorded the prefix and the settings. */
+  const settle = (): Promise<void> => service.start().then(() => service.stop('close'))
+  const moveTo = async (prefix: string): Promise<void> => {
+    service.formerPrefix = service.prefix
+    service.prefix = prefix
+    await service.start()
+  }
   return {
     copy: anyCopy,
-    compact: () => service.run((store) => service.deleteSome(store).then(() => store.compact())),
+    async 'delete by mistake, and compact'() {
+      await service.work()
+      await service.run((store) => store.upload())
+      await sleep(1000)
+      const [asOf, expected] = [
+        await service.run((store) => store.head()),
+        [...service.confirmed.keys()],
+      ]
+      await service.work()
+      await service.run((store) => service.deleteAndCompact(store, false))
+      if (!service.keepsHistory) return
+      const found = await restoredEntities(service.prefix, asOf)
+      const lost = expected.filter((one) => !found.has(one))
+      if (lost.length > 0) fail('a restore point has lost events', lost)
+    },
+    async 'restore by time'() {
+      await service.work()
+      const newest = await service.run(async (store) => store.event(await store.head()))
+      if (newest === undefined) return
+      const [path, asOf] = [newPath(), new Date(newest.recordedAt.getTime() - pick([1, 100, 5000]))]
+      const point = await Store.restore(addressOf(service.prefix), path, { asOf }).catch(
+        (error: Failure) => {
+          // The history may not reach back that far, or an earlier point may need an object that was lost.
+          const isLost = hasLostObject && error.reason === 'missing'
+          if (error.code !== 'ERR_INVALID_ARGUMENT' && !isLost) throw error
+        },
+      )
+      if (point === undefined) return
+      const store = await Store.open(path, { readOnly: true })
+      const later = (await store.all().toArray()).filter(({ recordedAt }) => recordedAt > asOf)
+      await store.close()
+      if (later.length > 0)
+        fail(
+          'a restore has later events',
+          later.map(({ position }) => position),
+        )
+    },
+    async 'start without the bucket'() {
+      await settle()
+      const opening = Store.open(service.path)
+      if (await opening.catch(unlessRefused)) fail('the store is written without its bucket')
+    },
+    async 'start without the settings'() {
+      await settle()
+      service.omitsSettings = true
+      await service.killUnderLoad()
+      service.omitsSettings = false
+    },
+    compact: () => service.run((store) => service.deleteAndCompact(store)),
     async restart() {
       await service.stop()
       if (chance(0.5)) boot.number++
@@ -83,8 +141,7 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       const replacement = newPath()
       service.path = replacement
       await (chance(0.5) ? service.work() : service.start())
-      if (chance(0.3))
-        await service.run((store) => service.deleteSome(store).then(() => store.compact()))
+      if (chance(0.3)) await service.run((store) => service.deleteAndCompact(store))
       await service.stop()
       service.path = old
       if (chance(0.5)) await service.killWhileStarting()
@@ -114,12 +171,15 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       await service.stop()
       const prefix = emptyPrefix()
       await Store.restore(addressOf(service.prefix), addressOf(prefix))
-      service.prefix = prefix
-      await service.start()
+      await moveTo(prefix)
+    },
+    async 'move to an empty prefix'() {
+      await settle()
+      if (!(await hasColdSegments(service.path))) await moveTo(emptyPrefix())
     },
     async 'compact by command'() {
-      await service.stop()
-      const prefix = pick([service.prefix, emptyPrefix(), FOREIGN])
+      await settle()
+      const prefix = pick([service.prefix, emptyPrefix(), FOREIGN, undefined])
       const isAccepted = await command(service.path, prefix, (store) => store.compact())
       if (isAccepted !== (prefix === service.prefix))
         fail('a command is misjudged', { prefix, isAccepted })
@@ -144,10 +204,13 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       service.path = copy
     },
     async 'start with a wrong prefix'() {
-      await service.stop()
+      await settle()
       const right = service.prefix
+      service.formerPrefix = undefined
       service.prefix = pick([FOREIGN, emptyPrefix()])
-      if (!(await service.tryStart())) service.prefix = right
+      await service.tryStart()
+      if (service.hasOpened) fail('the store has left its prefix')
+      service.prefix = right
     },
     async 'repair a copy'() {
       const path = await anyCopy()
@@ -160,6 +223,7 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       const key = pick(keysBelow(`${service.prefix}/${pick(['files', 'files', 'manifests', ''])}`))
       note(`${key} is lost`)
       bucket.objects.delete(key)
+      hasLostObject = true
       const { bucket: status } = await service.run((store) => store.stats())
       if (status?.problem?.reason !== 'missing') return
       await service.stop('close')
@@ -170,13 +234,19 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
   }
 }
 
-async function checkRestore({ prefix, confirmed, deleted }: Service): Promise<void> {
-  const [path, expected, gone] = [newPath(), [...confirmed.keys()], [...deleted]]
-  await Store.restore(addressOf(prefix), path)
+async function restoredEntities(prefix: string, asOf?: number): Promise<Set<string>> {
+  const path = newPath()
+  await Store.restore(addressOf(prefix), path, { asOf })
   const store = await Store.open(path, { readOnly: true })
   const found = new Set((await store.all().toArray()).map(({ entity }) => entity))
   await store.close()
   rmSync(path, { recursive: true })
+  return found
+}
+
+async function checkRestore({ prefix, confirmed, deleted }: Service): Promise<void> {
+  const [expected, gone] = [[...confirmed.keys()], [...deleted]]
+  const found = await restoredEntities(prefix)
   const [lost, back] = [
     expected.filter((one) => !found.has(one)),
     gone.filter((one) => found.has(one)),

@@ -2,7 +2,7 @@ import { parseExact } from '../../log/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'
-import { STORE, withWriter } from '../stores.js'
+import { WRITTEN_STORE, withWriter } from '../stores.js'
 
 export const append = command({
   summary: 'append an event',
@@ -24,7 +24,7 @@ export const append = command({
       help: "the event's id, which makes it safe to run the command again",
     },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog append data order:1 cancelled',

@@ -36,7 +36,7 @@ prune its journal.`,
         signal,
         onProgress: terminal.progress,
       })
-      // A cluster with a single node prunes its journal only as far as a backup reaches, so report this one.
+      // A cluster prunes its journal only as far as a backup reaches, so report this one.
       if (appliedIndex) await askWriter(store, (node) => node.call(NOTE_BACKUP, appliedIndex))
       const note = await vaultNote(store)
       const { position, bytes, copied } = result

@@ -1,7 +1,7 @@
 import { foldersSetAside } from '../../open/set-aside.js'
 import { command, OUTPUT } from '../command.js'
 import { withCompactingWriter } from '../compacting.js'
-import { STORE, withReader } from '../stores.js'
+import { WRITTEN_STORE, withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const compact = command({
@@ -9,20 +9,24 @@ export const compact = command({
   usage: 'DIR',
   options: {
     'dry-run': { type: 'boolean', short: 'n', help: 'only show what would be removed' },
+    'purge-bucket': {
+      type: 'boolean',
+      help: 'remove the data from the bucket now too, which ends its earlier restore points',
+    },
     rekey: {
       type: 'boolean',
       help: 'complete a key rotation: also rewrite files of older keys with the first key',
     },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: ['tetralog compact data --dry-run', 'tetralog compact data'],
   notes: `Outdated snapshots and values are removed too. If anything was ever deleted, redacted or expired, so
 are the files that recovery and repair kept in 'torn/' and 'damaged/'. A service that has the store
 open can keep running.
 
-What is removed cannot be restored. If anything was deleted, redacted or replaced, the store's bucket
-loses its earlier restore points too, unless the service defers that.`,
+The deletions can no longer be undone. The restore points in the store's bucket keep the removed data
+until they expire, unless you add --purge-bucket.`,
   manual: ['docs/concepts/deletion.md', 'docs/operating/disk-space.md'],
   async run(call) {
     const { args, terminal, signal, values } = call
@@ -34,6 +38,7 @@ loses its earlier restore points too, unless the service defers that.`,
       const compacted = await store.compact({
         dryRun,
         rekey,
+        purgeBucket: values['purge-bucket'],
         signal,
         onProgress: terminal.progress,
       })
@@ -50,7 +55,14 @@ loses its earlier restore points too, unless the service defers that.`,
         length === 0
           ? ''
           : `; ${counted(length, 'unreadable saved state', 'unreadable saved states')} of another runtime may still contain deleted data`
-      await terminal.result(text + left + keys + unreadable, compacted)
+      const { bucketUntil, journalUntil } = compacted
+      const copies = Object.entries({ bucket: bucketUntil, journal: journalUntil })
+        .map(
+          ([copy, until]) =>
+            until && `; the ${copy} keeps purged data until ${until.toISOString()}`,
+        )
+        .join('')
+      await terminal.result(text + left + keys + unreadable + copies, compacted)
       const aside = dryRun ? foldersSetAside(args[0] as string) : []
       if (aside.length > 0)
         terminal.note(

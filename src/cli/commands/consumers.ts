@@ -11,7 +11,7 @@ import {
   UsageError,
 } from '../command.js'
 import { detailsOf, hexFilters, timeUntil, workerCount } from '../consumer-text.js'
-import { STORE, withReader, withWriter } from '../stores.js'
+import { WRITTEN_STORE, withReader, withWriter } from '../stores.js'
 import { type Cell, Table, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
 
@@ -40,7 +40,7 @@ const DISCARD = {
 export const consumers = command({
   summary: 'list consumers, or show and change one with its dead letters',
   usage: 'DIR [NAME]',
-  options: { ...CHANGES, ...DISCARD, ...OUTPUT, ...STORE },
+  options: { ...CHANGES, ...DISCARD, ...OUTPUT, ...WRITTEN_STORE },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',

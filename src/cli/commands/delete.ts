@@ -1,7 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { runDeletionCommand } from '../deletion-command.js'
 import { FILTERS } from '../filters.js'
-import { STORE } from '../stores.js'
+import { WRITTEN_STORE } from '../stores.js'
 
 export const deleteCommand = command({
   summary: 'delete events, or preview a deletion',
@@ -18,7 +18,7 @@ export const deleteCommand = command({
     list: { type: 'boolean', help: 'list the deletions in force, and who made them' },
     undo: { type: 'string', value: 'ID', help: 'undo a deletion that is not yet compacted' },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog delete data --entity customer:7',

@@ -1,7 +1,7 @@
 import { isServerUrl } from '../../rpc/address.js'
 import { command, UsageError } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
-import { isStore, STORE, withWriter } from '../stores.js'
+import { isStore, WRITTEN_STORE, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
 export const importCommand = command({
@@ -20,7 +20,7 @@ export const importCommand = command({
       type: 'boolean',
       help: 'with --from: leave out events that cannot be stored',
     },
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog import data events.ndjson',

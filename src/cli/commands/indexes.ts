@@ -1,7 +1,7 @@
 import type { IndexInfo } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf } from '../filters.js'
-import { STORE, withReader, withWriter } from '../stores.js'
+import { WRITTEN_STORE, withReader, withWriter } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 import { size } from '../terminal.js'
 
@@ -23,7 +23,7 @@ export const indexes = command({
     },
     delete: { type: 'boolean', help: 'delete the index NAME' },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog indexes data',

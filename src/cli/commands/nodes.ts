@@ -3,7 +3,7 @@ import type { Store } from '../../store.js'
 import type { NodeInfo } from '../../types/index.js'
 import { reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
-import { STORE, withReader, withWriter } from '../stores.js'
+import { WRITTEN_STORE, withReader, withWriter } from '../stores.js'
 import { type Cell, writeList } from '../table.js'
 
 export const nodes = command({
@@ -16,7 +16,7 @@ export const nodes = command({
       help: 'remove this node; the start of its id is enough',
     },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog nodes data',

@@ -1,7 +1,7 @@
 import { command, OUTPUT } from '../command.js'
 import { runDeletionCommand } from '../deletion-command.js'
 import { FILTERS } from '../filters.js'
-import { STORE } from '../stores.js'
+import { WRITTEN_STORE } from '../stores.js'
 
 export const redact = command({
   summary: 'hide fields or tags of events, or preview that',
@@ -34,7 +34,7 @@ export const redact = command({
     list: { type: 'boolean', help: 'list the redactions in force, and who made them' },
     undo: { type: 'string', value: 'ID', help: 'undo a redaction that is not yet compacted' },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: [
     'tetralog redact data --entity customer:7 --member name --member email',

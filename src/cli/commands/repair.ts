@@ -1,10 +1,9 @@
 import { stringifyJson } from '../../base/platform.js'
 import { directoryOf } from '../../base/validate/directory.js'
-import { losesData } from '../../open/bucket/repair.js'
 import { repairOptions } from '../../open/options.js'
-import { recordedBucket, repair as repairStore } from '../../open/repair.js'
+import { repair as repairStore } from '../../open/repair.js'
 import type { LostValue, RepairReport } from '../../types/index.js'
-import { BUCKET, bucketOf } from '../buckets.js'
+import { BUCKET, NO_BUCKET, writerBucketOf } from '../buckets.js'
 import { command, DAMAGED, OUTPUT } from '../command.js'
 import { integrityOf, KEYS } from '../keys.js'
 import { counted, grouped, type Terminal } from '../terminal.js'
@@ -21,13 +20,16 @@ export const repair = command({
       help: 'end the log at the first damage, and drop the intact events after it',
     },
     ...BUCKET,
+    ...NO_BUCKET,
     ...OUTPUT,
     ...KEYS,
   },
   examples: ['tetralog repair data', 'tetralog repair data --bucket s3://acme/shop --yes'],
   notes: `No process may have the store open for writing. Intact events keep their positions, and stubs
-replace the lost ones. With --bucket, damaged segments are first fetched from the bucket. The
-originals of all changed files are kept in 'damaged/'.
+replace the lost ones. The originals of all changed files are kept in 'damaged/'.
+
+A store that has a bucket needs --bucket, which first fetches the damaged segments from there. With
+--no-bucket their events are given up instead, and a prefix that has them then refuses the directory.
 
 Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
   manual: ['docs/operating/repair.md'],
@@ -36,18 +38,10 @@ Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
     if (dryRun) terminal.stopWhenOutputCloses()
     const { keys, legacy } = integrityOf(values) ?? {}
     const options = { cut: values.cut, signal, onProgress: terminal.progress }
-    const [directory, bucket] = [args[0] as string, bucketOf(values)]
-    const run = (dryRun: boolean) =>
-      repairStore(
-        directoryOf(directory),
-        repairOptions({ ...options, dryRun, bucket, keys, legacy }),
-      )
-    const unused = bucket === undefined ? await recordedBucket(directory) : undefined
-    if (unused !== undefined && !dryRun && losesData(await run(true)))
-      terminal.note(beforeLoss(unused))
-    const report = await run(dryRun)
-    const advice =
-      unused !== undefined && losesData(report) && (dryRun ? beforeLoss : afterLoss)(unused)
+    const report = await repairStore(
+      directoryOf(args[0] as string),
+      repairOptions({ ...options, dryRun, bucket: writerBucketOf(values), keys, legacy }),
+    )
     const { damage, steps, lost, kept } = report
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')
@@ -67,20 +61,12 @@ Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
         )
       }
       if (kept !== undefined) await terminal.text(`The old files are in ${kept}`)
-      if (advice) await terminal.text(advice)
       if (dryRun) await terminal.line("Run this with '--yes' to do it")
     }
     if (terminal.isTable) await writeLostValues(terminal, lost.values ?? [])
-    else if (advice) terminal.note(advice)
     return dryRun && steps.length > 0 ? DAMAGED : undefined
   },
 })
-
-const beforeLoss = (url: string): string =>
-  `This repair loses data that the backup in ${url} may still have: add '--bucket' to fetch the damaged files from it. After a repair without it, a prefix that has the lost data refuses this directory, and you need an empty prefix or a restore.`
-
-const afterLoss = (url: string): string =>
-  `If the backup in ${url} has the lost data, that prefix now refuses this directory. To get the data back, run 'tetralog restore' into an empty directory, which lacks the writes since the last upload. To continue with this directory instead, use an empty prefix.`
 
 async function writeLosses(
   terminal: Terminal,

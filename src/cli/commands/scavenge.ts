@@ -1,7 +1,7 @@
 import type { Store } from '../../store.js'
 import { command, OUTPUT } from '../command.js'
 import { withCompactingWriter } from '../compacting.js'
-import { STORE, withReader } from '../stores.js'
+import { WRITTEN_STORE, withReader } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const scavenge = command({
@@ -10,7 +10,7 @@ export const scavenge = command({
   options: {
     yes: { type: 'boolean', short: 'y', help: 'remove the events, instead of only counting them' },
     ...OUTPUT,
-    ...STORE,
+    ...WRITTEN_STORE,
   },
   examples: ['tetralog scavenge data', 'tetralog scavenge data --yes'],
   notes: `It deletes the events of deleted streams, and those that '$tb', '$maxCount' or '$maxAge' hide. Then

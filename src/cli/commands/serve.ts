@@ -279,7 +279,7 @@ async function storeOptionsOf(
     throw new Error(`there is no vault in ${values.vault}`)
   const node = readOnly ? {} : await nodeOptionsOf(values, tls)
   const bucket = readOnly ? bucketOf(values) : uploadsOf(values)
-  const mayRestore = !readOnly && bucket !== undefined
+  const mayRestore = !readOnly && Boolean(bucket)
   const mayClone = mayRestore || (create && node.link !== undefined)
   if (!mayClone && isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
   if (!create && !mayRestore && !isStore(directory)) {
@@ -308,7 +308,7 @@ async function open(
 ): Promise<Store> {
   const directory = args[0] as string
   const isNode = storeOptions.journal !== undefined
-  const mayTakeLong = isNode || storeOptions.bucket !== undefined
+  const mayTakeLong = isNode || Boolean(storeOptions.bucket)
   const starting =
     mayTakeLong && settings.port !== 0 ? await import('../../server/starting.js') : undefined
   const freePort = await starting?.listenWhileStarting(settings).catch(throwWithFlags)

@@ -1,3 +1,4 @@
+import { readBucketRecord } from '../../log/bucket-record.js'
 import { takeOverPrefix } from '../../open/bucket/inspection.js'
 import { bucketSettings } from '../../open/bucket/options.js'
 import { contextOf } from '../../store.js'
@@ -40,11 +41,16 @@ this directory's cold segments.`,
         signal,
       })
       if (terminal.isTable) for (const objection of objections) await terminal.text(objection)
+      const record = await readBucketRecord(args[0] as string)
+      const move =
+        record?.url && !record.isPending && record.url !== location.label
+          ? `. The store has uploaded to another prefix so far, so add --bucket-moved-from '${record.url}'`
+          : ''
       const next = dryRun
         ? "Nothing was changed. Run this with '--yes' to take the prefix over anyway"
-        : `Done. Now start the service on ${args[0]} with ${location.label}`
+        : `Done. Now start the service on ${args[0]} with ${location.label}${move}`
       await terminal.result(
-        objections.length === 0 ? `${location.label} accepts ${args[0]} already` : next,
+        objections.length === 0 ? `${location.label} accepts ${args[0]} already${move}` : next,
         { dryRun, objections },
       )
     })

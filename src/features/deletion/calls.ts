@@ -1,4 +1,5 @@
 // Declares the writer calls for deletions, retention rules and compaction.
+import type { OutstandingPurge } from '../../log/bucket-backup.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { CheckedRule } from '../../log/state/rule-records.js'
 import type { Call, CallDeclaration } from '../../log/writer.js'
@@ -55,12 +56,23 @@ export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
 
 export interface Compaction {
   readonly rekey: boolean
+  readonly purgeBucket: boolean
   readonly dryRun: boolean
   /** For a rekeying, the id of the caller's first key, if it has keys. */
   readonly keyId: string | undefined
 }
 
-export const COMPACT: CallDeclaration<Compaction, Compacted, Call<Progress>> = {
+/** The times until which copies outside the store's files keep deleted data, in milliseconds since 1970. */
+export interface CopyTimes {
+  /** For the bucket's restore points. It is absent if they have no such data. */
+  readonly bucketUntil?: number | undefined
+  /** For a node's journal, if all nodes and a backup have the entries by then. It is absent if it has no such data. */
+  readonly journalUntil?: number | undefined
+}
+
+export type CompactionResult = Omit<Compacted, keyof CopyTimes> & CopyTimes
+
+export const COMPACT: CallDeclaration<Compaction, CompactionResult, Call<Progress>> = {
   ...ADMIN_WRITE,
   name: 'compact',
   action: 'compact()',
@@ -77,14 +89,10 @@ export const COMPACT_DRY_RUN: typeof COMPACT = {
 }
 
 /** The deleted data that remains after past compactions. */
-export interface Unpurged {
+export interface Unpurged extends CopyTimes {
   /** Whether the last compaction could not remove some old files. */
   readonly hasFilesLeft: boolean
-  /**
-   * Why the bucket may still have purged data: its purge is `pending`, or `deferred` to a later compaction, or the
-   * store was `detached` from it.
-   */
-  readonly bucket: 'pending' | 'deferred' | 'detached' | undefined
+  readonly bucket: OutstandingPurge['bucket'] | undefined
 }
 
 export const READ_UNPURGED: CallDeclaration<undefined, Unpurged> = {

@@ -4,7 +4,8 @@ import { channels, traced } from '../../base/telemetry.js'
 import type { Session } from '../../log/read/session.js'
 import type { NativeCompaction } from '../../native/binding.js'
 import { runWithProgress } from '../../native/progress.js'
-import type { Compacted, Progress } from '../../types/index.js'
+import type { Progress } from '../../types/index.js'
+import type { CompactionResult } from './calls.js'
 
 interface PurgeOptions {
   readonly dryRun?: boolean
@@ -16,7 +17,7 @@ interface PurgeOptions {
 export const filesLeft = new WeakMap<object, number>()
 
 /** Purges expired events from the files in which they take up a large share. */
-export function compactExpired(session: Session): Promise<Compacted> {
+export function compactExpired(session: Session): Promise<CompactionResult> {
   const { path } = session
   return traced(channels.compaction, { path }, () => compactFiles(session, 'expired', 0))
 }
@@ -26,7 +27,7 @@ export async function compactFiles(
   what: NativeCompaction,
   deletionEpoch: number,
   { dryRun = false, signal, onProgress }: PurgeOptions = {},
-): Promise<Compacted> {
+): Promise<CompactionResult> {
   const report = ({ bytes, share }: Progress): void => {
     // Release the replaced files now, or they would take up space until the compaction ends.
     session.renewSource()
@@ -38,7 +39,7 @@ export async function compactFiles(
     async () => {},
   )
   session.renewSource()
-  const compacted = parseJson(text) as Compacted
+  const compacted = parseJson(text) as CompactionResult
   if (!dryRun) filesLeft.set(session.addon, compacted.filesLeft ?? 0)
   return compacted
 }

@@ -14,16 +14,30 @@ import { readStats } from '../../log/stats.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
 import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
-import { COMPACT, COMPACT_DRY_RUN, type Compaction, type Unpurged } from './calls.js'
+import {
+  COMPACT,
+  COMPACT_DRY_RUN,
+  type Compaction,
+  type CompactionResult,
+  type Unpurged,
+} from './calls.js'
 import { compactFiles, filesLeft } from './compact-files.js'
 import type { DeletionContext } from './context.js'
 import { outstandingPurge, withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
 
 export async function compactStore(context: StoreContext, options: unknown): Promise<Compacted> {
-  const fields = readFields(options ?? {}, 'options', ['dryRun', 'rekey', 'signal', 'onProgress'])
+  const fields = readFields(options ?? {}, 'options', [
+    'dryRun',
+    'rekey',
+    'purgeBucket',
+    'signal',
+    'onProgress',
+  ])
   const dryRun = fields.dryRun !== undefined && boolean(fields.dryRun, 'options.dryRun')
   const rekey = fields.rekey !== undefined && boolean(fields.rekey, 'options.rekey')
+  const purgeBucket =
+    fields.purgeBucket !== undefined && boolean(fields.purgeBucket, 'options.purgeBucket')
   const signal = optionalSignal(fields.signal)
   const onProgress = progressListener<Progress>(fields.onProgress)
   context.session.refuseIfClosed()
@@ -39,13 +53,22 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
     if (rekey && (await readStats(context)).integrity === undefined) {
       throw keyError('unprotected', 'The store is not protected, so it has no keys to replace.')
     }
-    const compaction = { rekey, dryRun, keyId: rekey ? firstKeyId(context) : undefined }
-    const compacted = await withProgress(signal, report, (call) =>
+    const compaction = {
+      rekey,
+      purgeBucket,
+      dryRun,
+      keyId: rekey ? firstKeyId(context) : undefined,
+    }
+    const { bucketUntil, journalUntil, ...compacted } = await withProgress(signal, report, (call) =>
       writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
     )
     if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
     if (compacted.unreadableStates && !dryRun) warnOfUnreadable(compacted.unreadableStates)
-    return compacted
+    return {
+      ...compacted,
+      ...(bucketUntil !== undefined && { bucketUntil: new Date(bucketUntil) }),
+      ...(journalUntil !== undefined && { journalUntil: new Date(journalUntil) }),
+    }
   }
   try {
     return await (dryRun ? compact() : traced(channels.compaction, { path: context.path }, compact))
@@ -58,9 +81,9 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
 /** The writer's side of `compact()`. */
 export async function compactHere(
   context: DeletionContext,
-  { rekey, dryRun, keyId: wanted }: Compaction,
+  { rekey, purgeBucket, dryRun, keyId: wanted }: Compaction,
   call: Call<Progress>,
-): Promise<Compacted> {
+): Promise<CompactionResult> {
   const what = rekey ? 'rekey' : 'all'
   if (wanted !== undefined && wanted !== firstKeyId(context)) {
     const message = `The process that writes the store has another first key, so nothing was rewritten: restart it with the key ${wanted} first.`
@@ -79,7 +102,7 @@ export async function compactHere(
     })
     return withUnreadable({ ...compacted, bytes: compacted.bytes + bytes }, unreadable)
   }
-  const { result, purged } = await andPurgeBucket(context, what, async () => {
+  const { result, purged } = await andPurgeBucket(context, what, purgeBucket, async () => {
     for (;;) {
       const { deletionEpoch, unreadable } = await purgeStates(context, signal)
       try {
@@ -91,14 +114,17 @@ export async function compactHere(
       }
     }
   })
+  if (purgeBucket) await context.cluster?.requestPurge()
   await unlessAborted(purged, signal)
-  return result
+  const { bucketUntil, journalUntil } = await unpurgedHere(context)
+  return { ...result, bucketUntil, journalUntil }
 }
 
 function andPurgeBucket(
   context: DeletionContext,
   what: NativeCompaction,
-  compact: () => Promise<Compacted>,
+  purgeBucket: boolean,
+  compact: () => Promise<CompactionResult>,
 ) {
   const { session } = context
   const { deletionEpoch, expiries } = session.native
@@ -112,7 +138,8 @@ function andPurgeBucket(
     const hasExpired = rest !== undefined && what !== 'final' && context.addon.expiries !== expiries
     return rest?.events === 0 || hasExpired ? removalMark(context, deletionEpoch) : undefined
   }
-  return withBucketPurge(context, { isForced: what === 'rekey', compact, purgedMark })
+  const endsHistory = what === 'rekey' ? 'always' : purgeBucket ? 'ifRemoved' : 'never'
+  return withBucketPurge(context, { endsHistory, compact, purgedMark })
 }
 
 const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
@@ -125,7 +152,10 @@ function warnOfFilesLeft(files: number): void {
   )
 }
 
-const withUnreadable = (compacted: Compacted, states: readonly UnreadableState[]): Compacted =>
+const withUnreadable = (
+  compacted: CompactionResult,
+  states: readonly UnreadableState[],
+): CompactionResult =>
   states.length === 0 ? compacted : { ...compacted, unreadableStates: states }
 
 /** The warning names no entities, because their names may be personal data. */
@@ -138,17 +168,21 @@ function warnOfUnreadable(states: readonly UnreadableState[]): void {
 }
 
 /** Purges from this node's files the deletions that a compaction on any node has made final. */
-export async function compactFinal(context: DeletionContext): Promise<void> {
+export async function compactFinal(context: DeletionContext, purgeBucket: boolean): Promise<void> {
   const { session, projections, recentStates } = context
   const { deletionEpoch } = session.native
   await projections.renew()
   await traced(channels.compaction, { path: session.path }, () =>
-    andPurgeBucket(context, 'final', () => compactFiles(session, 'final', deletionEpoch)),
+    andPurgeBucket(context, 'final', purgeBucket, () =>
+      compactFiles(session, 'final', deletionEpoch),
+    ),
   )
   recentStates.clear()
 }
 
 export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> {
   const hasFilesLeft = (filesLeft.get(context.session.addon) ?? 0) > 0
-  return { hasFilesLeft, bucket: await outstandingPurge(context) }
+  const { bucket, bucketUntil } = (await outstandingPurge(context)) ?? {}
+  const journalUntil = await context.cluster?.deletedDataUntil()
+  return { hasFilesLeft, bucket, bucketUntil, journalUntil }
 }

@@ -3,10 +3,19 @@ import type { ConsumerContext } from '../consumers/context.js'
 import type { FoldContext } from '../folds/context.js'
 import type { RetentionRules } from './retention.js'
 
+/** What a compaction needs from the cluster of a node. */
+export interface CompactingCluster {
+  /** Makes the other nodes purge their buckets too. */
+  requestPurge(): Promise<void>
+  /** Returns the time until which the journal keeps deleted data, or undefined if it has none. */
+  deletedDataUntil(): Promise<number | undefined>
+}
+
 /**
  * Includes the contexts of consumers and folds, because deleted data must also be removed from their records and saved
  * states.
  */
 export interface DeletionContext extends ConsumerContext, FoldContext {
   readonly retention: RetentionRules
+  readonly cluster?: FoldContext['cluster'] & CompactingCluster
 }

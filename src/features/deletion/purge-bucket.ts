@@ -1,63 +1,57 @@
 // Extends a compaction to the bucket, whose earlier restore points still contain the purged data.
 
 import { CodedError } from '../../base/errors.js'
-import { warn } from '../../base/warnings.js'
-import type { PurgingCompaction } from '../../log/bucket-backup.js'
-import {
-  BUCKET_FILE,
-  hasColdSegments,
-  NEEDS_ITS_BUCKET,
-  readBucketRecord,
-  withPurge,
-  writeBucketRecord,
-} from '../../log/bucket-record.js'
+import { dateNow } from '../../base/platform.js'
+import type { OutstandingPurge, PurgingCompaction } from '../../log/bucket-backup.js'
+import { readBucketRecord, withPurge, writeBucketRecord } from '../../log/bucket-record.js'
 import type { WriterContext } from '../../log/context.js'
-import type { Unpurged } from './calls.js'
+import { NOTHING_REMOVED, removalMark } from '../../log/removal-mark.js'
+import { restorePointsExpiry } from '../../log/restore-points.js'
 
 export interface CompactionWithPurge<T> {
   readonly result: T
   /**
-   * Resolves when the bucket is purged too. A caller may ignore this promise without causing an unhandled rejection.
+   * Resolves when the bucket has the compacted files, and is purged if it has to be. A caller may ignore this promise without causing an unhandled rejection.
    */
   readonly purged: Promise<void>
 }
 
 /**
- * Runs a compaction, and then purges the bucket. If the store was opened without its bucket, the purge is recorded for
- * later.
+ * Runs a compaction, and then brings the bucket up to date. If the store was opened with `bucket: false`, a purge is
+ * recorded for later.
  */
 export async function withBucketPurge<T>(
   { bucket, directory, info }: WriterContext,
   compaction: PurgingCompaction<T>,
 ): Promise<CompactionWithPurge<T>> {
+  const { endsHistory } = compaction
   if (bucket !== undefined) {
     const { result, purged } = await bucket.purgeAfter(compaction)
-    const explained = purged.catch((error: unknown) => explain(directory, error))
+    const explained = purged.catch((error: unknown) => {
+      // Unless it has to be purged, a failing bucket only falls behind, which `problems()` reports.
+      if (endsHistory !== 'never') explain(directory, error)
+    })
     explained.catch(() => {})
     return { result, purged: explained }
   }
-  const record =
-    directory === undefined || info.readOnly ? undefined : await readBucketRecord(directory)
-  if (directory !== undefined && record !== undefined) {
-    await writeBucketRecord(directory, withPurge(record, compaction.isForced))
-    const advice = (await hasColdSegments(directory))
-      ? NEEDS_ITS_BUCKET
-      : `If the store no longer has a bucket, delete that prefix, and the file ${BUCKET_FILE} in ${directory}.`
-    warn(
-      'TETRALOG_BUCKET',
-      `The compaction does not purge ${record.url}, because the store was opened without its bucket. That happens the next time the store is opened with it. ${advice}`,
-    )
+  if (directory !== undefined && !info.readOnly && endsHistory !== 'never') {
+    const record = await readBucketRecord(directory)
+    if (record) await writeBucketRecord(directory, withPurge(record, endsHistory === 'always'))
   }
   return { result: await compaction.compact(), purged: Promise.resolve() }
 }
 
-export async function outstandingPurge({
-  bucket,
-  directory,
-}: WriterContext): Promise<Unpurged['bucket']> {
+export async function outstandingPurge(
+  context: WriterContext,
+): Promise<OutstandingPurge | undefined> {
+  const { bucket, directory } = context
   if (bucket !== undefined) return bucket.outstandingPurge()
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
-  return record?.purge ? 'detached' : record?.deferPurge && 'deferred'
+  if (record === undefined) return undefined
+  // Only the bucket knows what has been purged from it, so any removal counts.
+  if (!record.purge && (await removalMark(context)) === NOTHING_REMOVED) return undefined
+  const bucketUntil = restorePointsExpiry(dateNow(), record.historyMs)
+  return { bucket: record.purge ? 'detached' : 'deferred', bucketUntil }
 }
 
 function explain(directory: string | undefined, error: unknown): never {

@@ -263,7 +263,7 @@ function addUnpurged(
   if (ofStore?.bucket === 'deferred' && search.hasPurgedPlaintext)
     reasons.add(
       'bucket',
-      "The store's restore points may still have purged plaintext. Compact the store while it is opened without deferPurge, and call erase() again.",
+      "The store's restore points may still have purged plaintext. Call compact({ purgeBucket: true }), and then erase() again.",
     )
 }
 

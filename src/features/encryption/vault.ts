@@ -35,15 +35,6 @@ function* inParts<T>(items: readonly T[]): Generator<readonly T[]> {
   }
 }
 
-/**
- * Whether most events of a store have the facts of a vault. Other stores may use these facts too, so false positives
- * are possible.
- */
-export async function isVault({ session }: StoreContext): Promise<boolean> {
-  const own = await new LogQuery(session, [{ fact: [KEY, ERASED, REWRAPPED] }], {}).count()
-  return own > 0 && 2 * own >= (await new LogQuery(session, [{}], {}).count())
-}
-
 /** The newest rotation of the master key that this process has seen. */
 interface KnownRotation {
   readonly rotation: Rotation
@@ -251,7 +242,7 @@ export class Vault {
       .filter((entity) => Number(entity.slice(ERROR_KEYS.length)) < position)
     for (const part of inParts(ended))
       await deleteEvents(this.store, { entity: part, fact: KEY }, undefined)
-    await compactStore(this.store, undefined)
+    await compactStore(this.store, { purgeBucket: true })
     return keys
   }
 
@@ -266,7 +257,7 @@ export class Vault {
       await allOf(subjects.map((subject) => this.#rewrapKey(subject, head)))
     }
     await deleteEvents(this.store, { fact: KEY }, { upTo: head })
-    await compactStore(this.store, undefined)
+    await compactStore(this.store, { purgeBucket: true })
   }
 
   /** Records the rotation. From that event on, no process wraps a data key with any key of this ring but the first. */

@@ -19,11 +19,16 @@ const NOT_THE_WRITER = unknown(
   'The store was opened only for reading, so its writer, bucket and journal and its running consumers are unknown here. Ask a process that writes the store, shares it or is connected to it.',
 )
 
-export async function writerReport(context: WriterContext): Promise<WriterReport> {
+/** `ofCluster` has the problems that only a node's cluster knows. */
+export async function writerReport(
+  context: WriterContext,
+  ofCluster?: Promise<Problem[]>,
+): Promise<WriterReport> {
   const isReadOnly = !context.maySaveState
-  const [ofDisk, ofBucket, binding] = await Promise.all([
+  const [ofDisk, ofBucket, ofJournal = [], binding] = await Promise.all([
     isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
     isReadOnly ? [] : unusedBucketOf(context),
+    ofCluster,
     // If the binding to the vault cannot be read, the store is damaged, which `damageOf()` reports.
     readBinding(context).catch(() => undefined),
   ])
@@ -31,6 +36,7 @@ export async function writerReport(context: WriterContext): Promise<WriterReport
     ...damageOf(context),
     ...ofDisk,
     ...journalProblemOf(context),
+    ...ofJournal,
     ...ofBucket,
     ...failingTasksOf(context),
   ]
@@ -69,6 +75,6 @@ async function unusedBucketOf({ bucket, directory }: WriterContext): Promise<Pro
   if (bucket !== undefined || directory === undefined) return []
   const record = await readBucketRecord(directory).catch(() => undefined)
   if (record === undefined) return []
-  const message = `Nothing is uploaded to ${record.url}, because the process that writes the store was opened without the option bucket. Give it that option, or delete the store's file BUCKET if the backup is no longer wanted.`
+  const message = `Nothing is uploaded to ${record.url}, because the process that writes the store was opened with bucket: false, or --no-bucket. Give it the bucket, or delete the store's file BUCKET if the backup is no longer wanted.`
   return [{ code: 'BUCKET_UNUSED', message }]
 }

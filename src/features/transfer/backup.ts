@@ -5,33 +5,12 @@ import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
-import { warn } from '../../base/warnings.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
-import { lacksKeys } from '../../log/stats.js'
 import { runWithProgress } from '../../native/progress.js'
 import type { Backup } from '../../types/index.js'
 import { SAVE_CONSUMERS } from '../consumers/calls.js'
 import type { CheckedBackup } from './options.js'
-
-/** Makes a backup for a program. The command calls `backUp()`, and words the warning itself. */
-export async function backUpAndWarn(
-  context: StoreContext,
-  target: string,
-  options: CheckedBackup,
-): Promise<Backup> {
-  const [backup, isUnchecked] = await Promise.all([
-    backUp(context, target, options),
-    lacksKeys(context).catch(() => false),
-  ])
-  if (isUnchecked) {
-    warn(
-      'TETRALOG_UNCHECKED',
-      'The backup of a protected store has checked no MAC, so it may have copied a forged event: open the store with its keys, in the option integrity.',
-    )
-  }
-  return backup
-}
 
 export function backUp(
   context: StoreContext,

@@ -2,8 +2,6 @@
 // that it never blocks the program. This module is the writer's side: it keeps that thread running, maintains the
 // file BUCKET, and turns problems into warnings. Its neighbours use such threads for cold reads, restores and repairs.
 
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { type ErrorData, toData } from '../../base/error-data.js'
 import { bucketReason, isBucketConflict } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -14,22 +12,24 @@ import { within } from '../../base/loop/time.js'
 import { dateNow, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { RecordedSettings } from '../../bucket/format.js'
-import { lostSafeguards, settingsAfter } from '../../bucket/recorded-settings.js'
+import { settingsAfter } from '../../bucket/recorded-settings.js'
 import { firstStatus, type UploadStatus } from '../../bucket/status.js'
 import type { Purge } from '../../bucket/tenure.js'
-import { isVault } from '../../features/encryption/vault.js'
-import type { BucketBackup, PurgingCompaction, UploadStats } from '../../log/bucket-backup.js'
+import type {
+  BucketBackup,
+  OutstandingPurge,
+  PurgingCompaction,
+  UploadStats,
+} from '../../log/bucket-backup.js'
 import {
-  BUCKET_FILE,
   type BucketRecord,
-  hasColdSegments,
-  NEEDS_ITS_BUCKET,
   readBucketRecord,
   withPurge,
   writeBucketRecord,
 } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import { removalMark } from '../../log/removal-mark.js'
+import { restorePointsExpiry } from '../../log/restore-points.js'
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
 import { removeLeftoverStage } from '../staging.js'
@@ -48,24 +48,12 @@ export async function beginBackup(
   try {
     await removeLeftoverStage(directory)
     if (settings !== undefined) context.bucket = await ThreadBackup.start(context, settings, signal)
-    else if (existsSync(join(directory, BUCKET_FILE))) await warnWithoutBucket(directory)
     // Retention starts last, so that it changes nothing in a directory that is about to be refused or updated.
     context.retention.begin()
   } catch (error) {
     await closeStore(context).catch(() => {})
     throw error
   }
-}
-
-async function warnWithoutBucket(directory: string): Promise<void> {
-  const record = await readBucketRecord(directory)
-  const advice = (await hasColdSegments(directory))
-    ? NEEDS_ITS_BUCKET
-    : `If it no longer has a bucket, delete its file ${BUCKET_FILE}.`
-  warn(
-    'TETRALOG_BUCKET',
-    `The store in ${directory} is written without its bucket ${record?.url}, so nothing is uploaded until it is opened with it. ${advice}`,
-  )
 }
 
 /**
@@ -87,7 +75,6 @@ function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
 }
 
 class ThreadBackup implements BucketBackup {
-  readonly isDefaultDurability: boolean
   readonly #context: EmbeddedContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
@@ -102,15 +89,13 @@ class ThreadBackup implements BucketBackup {
   #isStarted = false
   /** The reason in the last warning, so that a lasting problem is reported only once. */
   #warnedOf: string | undefined
-  /** The warnings about dropped settings so far. Both the directory's and the bucket's settings can cause each one. */
-  readonly #settingsWarnings = new Set<string>()
   #compactions = 0
   #purges = 0
   #closingMs = FOREVER_MS
 
   static async start(
     context: EmbeddedContext,
-    { location, vaultChannel, intervalMs, ...given }: BucketSettings,
+    { location, vaultChannel, intervalMs, movedFrom: _, ...given }: BucketSettings,
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
     const directory = context.directory as string
@@ -153,7 +138,6 @@ class ThreadBackup implements BucketBackup {
     // Errors are ignored, because a store on a full disk must still open. A compaction writes the file again.
     if (stringifyJson(record) !== stringifyJson(found))
       void backup.#recording.run(() => backup.#write({})).catch(() => {})
-    if (record.url !== url) warnOfOtherPrefix(record, url)
     if (record.purge) void backup.#purge()
     backup.#isStarted = true
     backup.#report(backup.#status)
@@ -168,7 +152,6 @@ class ThreadBackup implements BucketBackup {
     settings: UploadSettings,
     record: BucketRecord,
   ) {
-    this.isDefaultDurability = settings.given.isDefaultDurability === true
     this.#context = context
     this.#location = location
     this.#settings = settings
@@ -176,14 +159,14 @@ class ThreadBackup implements BucketBackup {
     this.#worker = this.#startThread()
   }
 
-  /** Applies this process's settings to the recorded ones, and warns of lost safeguards. Returns true on a change. */
+  get isDefaultDurability(): boolean {
+    return this.#record.isDefaultDurability === true && !this.#settings.isNode
+  }
+
+  /** Applies this process's settings to the recorded ones. Returns true on a change. */
   #adopt(recorded: RecordedSettings): boolean {
-    const [before, { given }] = [this.#record, this.#settings]
-    for (const loss of lostSafeguards(recorded, given, this.#location.label)) {
-      if (!this.#settingsWarnings.has(loss)) warn('TETRALOG_SETTINGS', loss)
-      this.#settingsWarnings.add(loss)
-    }
-    this.#record = { ...before, ...settingsAfter(recorded, given) }
+    const before = this.#record
+    this.#record = { ...before, ...settingsAfter(recorded, this.#settings.given) }
     return stringifyJson(this.#record) !== stringifyJson(before)
   }
 
@@ -248,13 +231,16 @@ class ThreadBackup implements BucketBackup {
   }
 
   async purgeAfter<T>({
-    isForced,
+    endsHistory,
     compact,
     purgedMark,
   }: PurgingCompaction<T>): Promise<{ result: T; purged: Promise<void> }> {
     this.#compactions++
     try {
-      await this.#recording.run(() => this.#write(withPurge(this.#record, isForced)))
+      if (endsHistory !== 'never')
+        await this.#recording.run(() =>
+          this.#write(withPurge(this.#record, endsHistory === 'always')),
+        )
       const result = await compact().catch((error: unknown) => {
         void this.#purge()
         throw error
@@ -268,16 +254,9 @@ class ThreadBackup implements BucketBackup {
   #purge(purgedMark?: string): Promise<void> {
     const number = ++this.#purges
     const describe = async (): Promise<Purge> => {
-      const { isRoutine, deferPurge } = this.#record
-      const mark = await removalMark(this.#context)
-      // A vault never defers a purge, because an erased key has to leave the bucket at once.
-      const isDeferred = deferPurge && !(await isVault(this.#context).catch(() => true))
-      return {
-        number,
-        isForced: !isRoutine || mark === undefined,
-        mark: isDeferred ? undefined : mark,
-        purgedMark,
-      }
+      const { purge, isRoutine } = this.#record
+      const endsHistory = !purge ? 'never' : isRoutine ? 'ifRemoved' : 'always'
+      return { number, endsHistory, mark: await removalMark(this.#context), purgedMark }
     }
     const purged = this.#recording
       .run(describe)
@@ -292,12 +271,15 @@ class ThreadBackup implements BucketBackup {
     this.#record = record
   }
 
-  async outstandingPurge(): Promise<'pending' | 'deferred' | undefined> {
-    if (this.#record.purge && !this.#isPurged) return 'pending'
-    // Compare the marks even without `deferPurge`, because an earlier writer may have deferred a purge.
+  async outstandingPurge(): Promise<OutstandingPurge | undefined> {
     const mark = await removalMark(this.#context)
-    const isPurged = mark !== undefined && mark === this.#status.purgedMark
-    return isPurged && !this.#record.deferPurge ? undefined : 'deferred'
+    const { purgedMark, deferred } = this.#status
+    const isPending = this.#record.purge && !this.#isPurged
+    if (!isPending && mark !== undefined && mark === purgedMark) return undefined
+    // Data that no uploaded compaction covers is in the newest restore point too.
+    const since = deferred !== undefined && deferred.mark === mark ? deferred.at : dateNow()
+    const bucketUntil = restorePointsExpiry(since, this.#record.historyMs)
+    return { bucket: isPending ? 'pending' : 'deferred', bucketUntil }
   }
 
   get #isPurged(): boolean {
@@ -360,13 +342,3 @@ class ThreadBackup implements BucketBackup {
 }
 
 const reasonOf = (problem: ErrorData): BucketReason | 'local' => bucketReason(problem) ?? 'local'
-
-function warnOfOtherPrefix({ url, purge }: BucketRecord, label: string): void {
-  const rest = purge
-    ? 'still holds the data that a compaction has purged'
-    : 'gets no more writes or purges'
-  warn(
-    'TETRALOG_BUCKET',
-    `The store is opened with ${label}, but has uploaded to ${url} so far, which ${rest}. Correct the URL, unless the store has moved. Keep the old prefix until 'tetralog verify' finds the new one whole and up to date.`,
-  )
-}

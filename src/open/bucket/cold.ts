@@ -1,7 +1,10 @@
 // Connects an engine to its cold segments. The thread that reads them starts when it is first needed.
 
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
+import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
 import {
   NativeObjects,
   type NativeOpening,
@@ -12,12 +15,11 @@ import {
   type OnOutcomes,
 } from '../../native/binding.js'
 import { reportingSetAside } from '../set-aside.js'
-import type { BucketSettings } from './options.js'
+import { type BucketChoice, settingsIn } from './options.js'
+import { bucketRefusal, refuseUnlessLocked } from './refusal.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-export interface DirectoryOptions extends NativeOptions {
-  readonly bucket?: BucketSettings | undefined
-}
+export interface DirectoryOptions extends NativeOptions, BucketChoice {}
 
 function coldObjectsOf(location: BucketLocation): { objects: NativeObjects; start(): void } {
   let worker: BucketWorker | undefined
@@ -48,16 +50,27 @@ function coldObjectsOf(location: BucketLocation): { objects: NativeObjects; star
   return { objects, start }
 }
 
+/** Checks a writer's options against the directory's bucket, and adds the recorded setting that the engine needs. */
+async function forWriting(path: string, options: DirectoryOptions): Promise<DirectoryOptions> {
+  if (!existsSync(join(path, BUCKET_FILE))) return options
+  const record = await readBucketRecord(path)
+  const refusal = bucketRefusal(path, record, options)
+  if (refusal !== undefined) await refuseUnlessLocked(path, refusal)
+  const { segmentMaxBytes = Number.NaN } = settingsIn(record)
+  return { ...options, segmentMaxBytes: options.segmentMaxBytes || segmentMaxBytes }
+}
+
 /**
  * Opens the engine for a directory. If the options name a bucket, the engine can read cold segments until it closes.
  */
 export async function openFiles(
   path: string,
-  options: DirectoryOptions,
+  given: DirectoryOptions,
   opening: NativeOpening,
   onOutcomes: OnOutcomes,
   node?: { readonly origin?: NativeOrigin | undefined },
 ): Promise<NativeStore> {
+  const options = given.readOnly ? given : await forWriting(path, given)
   const { bucket } = options
   const [isNode, origin] = [node !== undefined, node?.origin]
   // The spread comes last, because V8 is several times slower at adding members to a copied object.

@@ -26,7 +26,7 @@ export interface RepairRun {
 const LOSSY_ACTIONS: readonly RepairStep['action'][] = ['clear', 'copy', 'salvage', 'cut', 'remove']
 
 /** Whether a repair would lose events, deletions or values. */
-export const losesData = ({ steps, lost }: RepairReport): boolean =>
+const losesData = ({ steps, lost }: RepairReport): boolean =>
   lost.events > 0 || steps.some(({ action }) => LOSSY_ACTIONS.includes(action))
 
 /**
@@ -79,7 +79,7 @@ export async function repairFromBucket(
   const diverged = (): Error =>
     bucketError(
       'diverged',
-      `The backup in ${location.label} has a different history from this store, so it cannot replace the damaged files. Pass the bucket to which this directory uploads, or repair without one.`,
+      `The backup in ${location.label} has a different history from this store, so it cannot replace the damaged files. Pass the bucket to which this directory uploads, or else bucket: false or --no-bucket.`,
     )
   const folder = await mkdtemp(join(tmpdir(), 'tetralog-repair-')).catch((error: unknown) =>
     Promise.reject(fromSystem(tmpdir(), error)),

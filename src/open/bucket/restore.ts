@@ -10,14 +10,17 @@ import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
 import { optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
+import { latestTime } from '../../bucket/clock.js'
 import type { FileSelection } from '../../bucket/download.js'
-import type { Point, RestoredPoint } from '../../bucket/format.js'
+import type { Point } from '../../bucket/format.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import type { AsOf } from '../../bucket/plan.js'
+import { laterSettings } from '../../bucket/recorded-settings.js'
 import { BUCKET_FILE, RESTORED_FILE, writeBucketRecord } from '../../log/bucket-record.js'
 import { closeStore } from '../../log/close.js'
 import type { StoreContext } from '../../log/context.js'
 import { compareSince } from '../../log/proofs/since.js'
+import { positionAt } from '../../log/read/position-at.js'
 import { verify } from '../../log/read/verify.js'
 import { checkWindow } from '../../log/read/window.js'
 import type { OpenProgress, RestorePoint } from '../../types/index.js'
@@ -26,6 +29,7 @@ import { type OpenOptions, settings } from '../options.js'
 import { abandon, fillForOpening, fillVacant, install, isVacant, newStage } from '../staging.js'
 import { leaseHolderOf } from './claim.js'
 import { bucketSettings } from './options.js'
+import type { Downloaded } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
 /** The download's share of a restore's progress. The rest is verification. */
@@ -39,9 +43,9 @@ export interface RestoreControls {
   readonly onProgress: ((progress: OpenProgress) => void) | undefined
 }
 
-export const publicPoint = ({ log, at }: Point): RestorePoint => ({
-  position: log.events - 1,
-  at: new Date(at),
+export const publicPoint = (point: Point): RestorePoint => ({
+  position: point.log.events - 1,
+  at: new Date(latestTime(point)),
 })
 
 export async function restore(from: unknown, to: unknown, options: unknown): Promise<RestorePoint> {
@@ -62,12 +66,16 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
   if (/^s3:/i.test(String(to))) throw invalidArgument('target', 'is a bucket: pass it as { url }')
   const directory = resolve(directoryOf(to, 'target'))
   const integrity = given && (await unlessAborted(readIntegrity(given, directory), signal))
-  const check = async (copy: StoreContext): Promise<void> => {
-    if (given?.since !== undefined && given.since.size > 0) await compareSince(copy, given.since)
-  }
-  const fill = async (job: RestoreJob): Promise<Point> => {
+  const fill = async (job: RestoreJob, upTo = asOf): Promise<Point> => {
+    let lastAllowed = Number.POSITIVE_INFINITY
+    const check = async (copy: StoreContext): Promise<void> => {
+      if (given?.since !== undefined && given.since.size > 0) await compareSince(copy, given.since)
+      if (upTo && 'time' in upTo) lastAllowed = await positionAt(copy.session, new Date(upTo.time))
+    }
     const stage = await newStage(directory)
-    const { point } = await job.download(stage, { asOf, keepsCold: false }, integrity, check)
+    const { point } = await job.download(stage, { asOf: upTo, keepsCold: false }, integrity, check)
+    // The points of earlier releases are dated by one clock only, so the events themselves have the last word.
+    if (point.log.events - 1 > lastAllowed) return fill(job, { position: lastAllowed })
     await writeFile(join(stage, RESTORED_FILE), '', { flush: true })
     await install(stage, directory)
     return point
@@ -127,9 +135,14 @@ export async function restoreIfVacant(path: string, options: OpenOptions): Promi
     }
     const stage = await newStage(directory)
     const lease = await job.worker.link.call('takeLease', await leaseHolderOf(directory))
-    const { span } = await job.download(stage, { asOf: undefined, keepsCold: true }, integrity)
-    const record = { url: bucket.location.label, purge: false, origin: { ...span, lease } }
-    await writeBucketRecord(directory, record)
+    const { span, settings: recorded } = await job.download(
+      stage,
+      { asOf: undefined, keepsCold: true },
+      integrity,
+    )
+    // With the settings in the directory, they apply even if the bucket fails before the store has opened.
+    const record = { url: location.label, purge: false, origin: { ...span, lease } }
+    await writeBucketRecord(directory, { ...record, ...laterSettings({}, recorded, false) })
     await install(stage, directory)
   }
   await fillForOpening(directory, options, () =>
@@ -219,7 +232,7 @@ export class RestoreJob {
     what: { readonly asOf: AsOf; readonly keepsCold: boolean },
     integrity: Integrity | undefined,
     check?: (copy: StoreContext) => Promise<void>,
-  ): Promise<RestoredPoint> {
+  ): Promise<Downloaded> {
     const reached = await this.worker.link.call('download', { folder, ...what })
     const { signal } = this
     const reading = { ...settings({ readOnly: true }), integrity, signal, onProgress: undefined }

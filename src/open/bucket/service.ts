@@ -12,7 +12,7 @@ import { openBucket } from '../../bucket/backends/open.js'
 import { serveColdReads } from '../../bucket/cold-reads.js'
 import { copyTo } from '../../bucket/copy.js'
 import { Download, type FileSelection } from '../../bucket/download.js'
-import type { RestoredPoint } from '../../bucket/format.js'
+import type { RecordedSettings, RestoredPoint } from '../../bucket/format.js'
 import { BucketHistory } from '../../bucket/history.js'
 import { leaseAfter, randomId } from '../../bucket/keys.js'
 import { awaitFreeLease, greatestLease, HeldLease, type Holder } from '../../bucket/lease.js'
@@ -59,6 +59,10 @@ export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
   /** The key with which this thread attaches to the engine. */
   readonly key: string
   readonly vaultChannel: string | undefined
+}
+
+export interface Downloaded extends RestoredPoint {
+  readonly settings: RecordedSettings | undefined
 }
 
 /** The claim to a prefix of a store that is open read-only. */
@@ -234,9 +238,12 @@ export class BucketService {
     readonly folder: string
     readonly asOf: AsOf
     readonly keepsCold: boolean
-  }): Promise<RestoredPoint> {
+  }): Promise<Downloaded> {
     const download = new Download(folder, { keepsCold })
-    return this.#restore(asOf, (plan) => download.restore(plan))
+    return this.#restore(asOf, async (plan) => ({
+      ...(await download.restore(plan)),
+      settings: plan.manifest.settings,
+    }))
   }
 
   async fetch({
@@ -298,13 +305,13 @@ export class BucketService {
     })
   }
 
-  async #restore(asOf: AsOf, run: (plan: Plan) => Promise<RestoredPoint>): Promise<RestoredPoint> {
+  async #restore<T extends RestoredPoint>(asOf: AsOf, run: (plan: Plan) => Promise<T>): Promise<T> {
     if (asOf === undefined) await awaitWholeHistory(await this.#history(), TIMES)
     return this.#transfer(asOf, async (plan) => {
       const reached = await run(plan)
       if (plan.endsBeforeAmbiguousPoint)
         this.#warn(
-          `The restore ends at position ${reached.point.log.events - 1}. The next points were made with a clock that was behind, so they may be later than asOf. Pass a position to get one of them.`,
+          `The restore ends at position ${reached.point.log.events - 1}. The next points were made with a clock that was wrong, so they may be later than asOf. Pass a position to get one of them.`,
         )
       return reached
     })

@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path'
 import { bucketReason, fromNative, fromSystem, hasCode } from '../../base/errors.js'
 import { now, wait } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
+import { laterSettings } from '../../bucket/recorded-settings.js'
 import {
   type BucketRecord,
   coldSegmentsIn,
@@ -18,7 +19,7 @@ import { type OpenOptions, settings } from '../options.js'
 import { announceOpening, readDiscoveryFile } from '../shared/discovery-file.js'
 import { isReplaceable, isVacant, replaceStore } from '../staging.js'
 import { claimOf } from './claim.js'
-import type { BucketSettings } from './options.js'
+import { type BucketSettings, settingsIn } from './options.js'
 import { type RestoreJob, withThread } from './restore.js'
 
 const LOCK_POLL_MS = 50
@@ -96,13 +97,17 @@ async function update(directory: string, options: UpdateOptions): Promise<boolea
     const lease = await takeLeaseIfOutdated(job, directory, options, record)
     if (lease === undefined) return false
     const download = async (stage: string) => {
-      const { span } = await job.download(stage, { asOf: undefined, keepsCold: true }, integrity)
+      const downloaded = await job.download(stage, { asOf: undefined, keepsCold: true }, integrity)
       // Segments that have become cold since are about to leave this disk, so their objects must be intact.
       await job.worker.link.call('checkCold', await coldSegmentsIn(directory))
-      return span
+      return downloaded
     }
-    await replaceStore(directory, download, (span) =>
-      writeBucketRecord(directory, { ...record, origin: { ...span, lease } }),
+    await replaceStore(directory, download, ({ span, settings: recorded }) =>
+      writeBucketRecord(directory, {
+        ...record,
+        ...laterSettings(settingsIn(record), recorded, false),
+        origin: { ...span, lease },
+      }),
     )
     const kept = ['torn', 'damaged'].filter((name) => existsSync(join(directory, name)))
     const advice = kept.map(

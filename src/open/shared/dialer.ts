@@ -19,6 +19,7 @@ import { type EstablishedChannel, localHandshake, type Peer } from '../../rpc/ha
 import { encode, KIND } from '../../rpc/messages.js'
 import type { OpenProgress } from '../../types/index.js'
 import { settingsIn } from '../bucket/options.js'
+import { bucketRefusal } from '../bucket/refusal.js'
 import { startThread } from '../threads.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
 import type { WriterMessage, WriterThreadData } from './writer-thread.js'
@@ -28,7 +29,7 @@ export const TIMEOUT_MS = 30_000
 const TRY_MS = 10
 /** An unreadable `LINK` becomes an error after this many attempts in a row. */
 const MAX_DENIALS = 100
-/** How long a process does not compete for the lock, after it has resigned or if it lacks the store's bucket. */
+/** How long a process does not compete for the lock, after it has resigned or if it skips the store's bucket. */
 const HOLD_BACK_MS = 500
 
 /** The thread with which this process competes for the lock, and which becomes the writer if it wins. */
@@ -51,6 +52,8 @@ export class LocalDialer implements Dialer {
   hasLock = false
   /** Set while the store is a node whose journal this process lacks, so that it has to wait for another writer. */
   #lacksJournal = false
+  /** Set while this process waits for another writer because it lacks the store's bucket. */
+  #bucketRefusal: Error | undefined
   /** Receives the progress of this process's thread while it opens the store. */
   onProgress: ((progress: OpenProgress) => void) | undefined
   readonly #directory: string
@@ -76,6 +79,7 @@ export class LocalDialer implements Dialer {
   silence(): ErrorData {
     const { found, locked } = this
     if (this.#lacksJournal && this.#isDialing) return toData(needsNodeProcess(this.#directory))
+    if (this.#bucketRefusal && this.#isDialing) return toData(this.#bucketRefusal)
     const isShared = found?.isShared === true && (locked?.pid ?? found.pid) === found.pid
     const isUnshared = !isShared && !this.#joinsAny
     return (
@@ -90,9 +94,11 @@ export class LocalDialer implements Dialer {
   async dial(signal: AbortSignal): Promise<EstablishedChannel> {
     this.#failure = undefined
     this.#isDialing = true
-    const lacksBucket = this.#options.bucket === undefined
-    if (this.#hasJoined && lacksBucket && existsSync(join(this.#directory, BUCKET_FILE)))
-      this.#holdsBackUntil = now() + HOLD_BACK_MS
+    if (this.#hasJoined && existsSync(join(this.#directory, BUCKET_FILE))) {
+      if (this.#options.skipsBucket) this.#holdsBackUntil = now() + HOLD_BACK_MS
+      const record = await readBucketRecord(this.#directory).catch(() => undefined)
+      this.#bucketRefusal = bucketRefusal(this.#directory, record, this.#options)
+    } else this.#bucketRefusal = undefined
     for (;;) {
       const established = await this.#join(signal)
       if (established !== undefined && (await this.#shouldReplaceWriter(established.peer))) {
@@ -111,7 +117,7 @@ export class LocalDialer implements Dialer {
       }
       signal.throwIfAborted()
       if (this.#failure !== undefined) throw fromData(this.#failure)
-      if (now() >= this.#holdsBackUntil && !this.#lacksJournal)
+      if (now() >= this.#holdsBackUntil && !this.#lacksJournal && !this.#bucketRefusal)
         this.#candidate ??= this.#tryForLock()
       await pause(TRY_MS)
     }
@@ -130,7 +136,8 @@ export class LocalDialer implements Dialer {
     const record = await readBucketRecord(this.#directory).catch(() => undefined)
     const isOwn = record?.url === bucket.location.label
     // A command may have taken its bucket from the environment, and that bucket may belong to another store.
-    if (status.bucket === undefined) return isOwn || !bucket.isCommand
+    if (status.bucket === undefined)
+      return isOwn || !(bucket.isCommand || bucketRefusal(this.#directory, record, this.#options))
     const isOpening = isProgram === true && !this.#hasJoined
     return isOpening && isOwn && hasSaferSettings(settingsIn(record), bucket)
   }

@@ -154,7 +154,16 @@ export const DELETION_ROUTES: readonly Route[] = [
     right: 'admin',
     id: 'compact',
     summary: 'Purges deleted and redacted data from the files',
-    body: jsonBody(onlyOf({ 'dryRun?': about(FLAG, 'Only counts.') }), false),
+    body: jsonBody(
+      onlyOf({
+        'dryRun?': about(FLAG, 'Only counts.'),
+        'purgeBucket?': about(
+          FLAG,
+          'Purges the bucket now too, which ends its earlier restore points.',
+        ),
+      }),
+      false,
+    ),
     answers: {
       200: json(
         'What was purged.',
@@ -162,6 +171,8 @@ export const DELETION_ROUTES: readonly Route[] = [
           events: COUNT,
           bytes: COUNT,
           segments: COUNT,
+          'bucketUntil?': about(TEXT, 'The time until which restore points keep purged data.'),
+          'journalUntil?': about(TEXT, 'The time until which the journal keeps purged data.'),
           'filesLeft?': COUNT,
           'unreadableStates?': listOf(objectOf({ name: TEXT, 'entity?': TEXT, runtime: TEXT })),
         }),
@@ -169,10 +180,14 @@ export const DELETION_ROUTES: readonly Route[] = [
     },
     problems: WRITE_PROBLEMS,
     async answer({ store, exchange }) {
-      const { dryRun } = await readObject(exchange, ['dryRun'])
+      const { dryRun, purgeBucket } = await readObject(exchange, ['dryRun', 'purgeBucket'])
       exchange.json(
         200,
-        await store.compact({ dryRun: dryRun as boolean, signal: exchange.signal }),
+        await store.compact({
+          dryRun: dryRun as boolean,
+          purgeBucket: purgeBucket as boolean,
+          signal: exchange.signal,
+        }),
       )
     },
   },
