@@ -1,4 +1,6 @@
 // Deletions through a server, and the record of who made them.
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { Store } from '../../index.js'
 import { DELETE } from '../../src/features/deletion/calls.js'
@@ -10,6 +12,7 @@ import { nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
 import { bearer, PLACED, served, TOKENS, tokensFile } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
@@ -131,4 +134,39 @@ test('a limited token gets the hidden version of its own entities only', async (
   expect(
     await Promise.all(['a1', 'a2', 'b'].map((entity) => client.version(entity, { hidden: true }))),
   ).toEqual([1, -1, -1])
+})
+
+/** Counts the events of an order in a table, and then lets the first of its three expire. */
+async function tableWithExpired(store: Store) {
+  const database = memoryDatabase()
+  const table = await counting(store, database)
+  await table.upTo(await store.append([ORDER, ORDER, { ...ORDER, fact: 'paid' }]))
+  await table.close()
+  await store.retention.set({ name: 'newest', match: {}, maxCount: 2 })
+  return { database, partialTables: [table.consumer] }
+}
+
+test('HTTP needs partial for a deletion that costs a table its expired events', async () => {
+  const { call, store, token } = await served()
+  const { database, partialTables } = await tableWithExpired(store)
+  const remove = (more: object) =>
+    call('/deletions', { body: { match: { fact: 'paid' }, ...more }, headers: bearer(token) })
+  expect((await remove({ dryRun: true })).json).toMatchObject({ partialTables })
+  expect((await remove({})).json).toMatchObject({ status: 409, code: 'ERR_HISTORY_HIDDEN' })
+  expect((await remove({ partial: true })).json).toMatchObject({ events: 1, partialTables })
+  await (await counting(store, database)).upTo()
+  expect(countsIn(database)).toEqual({ 'order:1': 1 })
+})
+
+test.each(['delete', 'redact'])('so does the command %s', async (command) => {
+  const [path, archive] = [temporaryFolder(), join(temporaryFolder(), 'archive.ndjson')]
+  const store = await openStore(path)
+  const { partialTables } = await tableWithExpired(store)
+  await store.close()
+  const run = (...more: string[]) => tetralog([command, path, '--fact', 'paid', ...more])
+  expect((await run('--table')).stdout).toContain("needs '--partial'")
+  expect((await run('--yes', '--archive', archive)).stderr).toContain('--partial')
+  expect(existsSync(archive)).toBe(false)
+  const { stdout } = await run('--yes', '--archive', archive, '--partial')
+  expect(JSON.parse(stdout)).toMatchObject({ events: 1, partialTables })
 })

@@ -20,7 +20,7 @@ test.each(['reset', 'apply'])('only one long call of %s warns, once', async (cal
       for (const fire of [...timers]) if (timers.delete(fire)) fire()
   }
   const driver = driverFor(memoryDatabase())()
-  const program = new Program("'p'", driver, expect.unreachable)
+  const program = new Program("'p'", driver, () => expect.unreachable())
   const guarded = { isReset: callee === 'reset', isIntact: async () => true }
   const run = (...calls: (() => unknown)[]) =>
     warningsOf('TETRALOG_LONG_WAIT', () =>

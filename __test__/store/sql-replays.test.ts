@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { encryptingStore, keys, memoryVault, secretOf } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { counting, memoryDatabase } from '../sql/databases.js'
 
@@ -173,7 +173,7 @@ test('tables are rebuilt if the store cannot name the deleted entities', async (
   expect([names(), calls, warnings.length]).toEqual(['b1', ['reset'], 1])
 })
 
-test('tables are rebuilt if a restore has undone their deletion', async () => {
+testWithFiles('tables are rebuilt if a restore has undone their deletion', async () => {
   const { store, table, database } = await filled()
   const copy = join(temporaryFolder(), 'copy')
   await store.backup(copy)
@@ -268,6 +268,16 @@ describe('after events have expired', () => {
     await store.delete({ entity: 'a' })
     await table.upTo()
     expect([names(), await store.problems()]).toEqual(['-', []])
+  })
+
+  test('an entity that has only purged events loses its rows when it is deleted by name', async () => {
+    const { store, table, names } = await expired()
+    await store.retention.set({ name: 'all', match: { entity: 'b' }, maxAgeMs: 1 })
+    await store.compact()
+    expect(await store.stream('b').count()).toBe(0)
+    await store.delete('b')
+    await table.upTo()
+    expect([names(), await problemsOf(store)]).toEqual(['a1,a2', []])
   })
 
   test('an undeletion names its entity, until a replay accepts the loss', async () => {

@@ -284,12 +284,13 @@ export async function undeleteHere(
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
   const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
     const uuid = readUuid(id, 0)
-    for await (const { id, firstPosition = 0, lastPosition = 0 } of deletionReading(context)) {
-      if (id !== uuid) continue
-      const note = { entities: [], restored: [firstPosition, lastPosition] } as const
-      return new Map([...records.keys()].map((name) => [name, note]))
+    let restored: [number, number] = [0, addon.newest()]
+    for await (const one of deletionReading(context)) {
+      if (one.id !== uuid) continue
+      restored = [one.firstPosition ?? 0, one.lastPosition ?? 0]
+      break
     }
-    return new Map()
+    return new Map([...records.keys()].map((name) => [name, { entities: [], restored }]))
   }
   const resultJson =
     (isRepeated && (await addon.decision(id, true))) ||

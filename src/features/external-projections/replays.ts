@@ -72,7 +72,7 @@ export class Replays {
   /** Finds out whether a restore has undone deletions that the tables reflect. */
   async check(name: string): Promise<void> {
     const { marks } = this.#tables.state
-    if ((await this.#changes(name, -1)).isDiverged) this.#diverged = marks
+    this.#diverged = (await this.#changes(name, -1)).isDiverged ? marks : undefined
   }
 
   status(): TablesStatus {
