@@ -47,7 +47,7 @@ async function hide(path, { id, entity }, options) {
     !(await confirmed('Lose states?', ['Cancel', 'Lose them'], h('p', {}, reason)))
   )
     return false
-  await send('POST', path, partialTables.length > 0 ? { ...body, partial: true } : body)
+  await send('POST', path, lost === '' ? body : { ...body, partial: true })
   return true
 }
 

@@ -1069,8 +1069,6 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * Loads a state by applying a fold to all events that match both a query and the fold's `facts`. Pass the returned
    * `unless` to an append that depends on the state. This overload narrows the events of `apply` to the fold's `facts`.
    *
-   * Unlike the state of an entity or a projection, this state may lack expired events without an error.
-   *
    * @param fold The reducer that builds the state.
    * @param over A query, or an array of filters.
    * @param options `asOf` loads an earlier state, and `partial` accepts missing events.
@@ -1151,8 +1149,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * the fold has a name, the state is saved regularly, so that a restart applies only newer events. This overload
    * narrows the events of `apply` to the fold's `facts`.
    *
-   * Events that are deleted while the projection runs stay in its state until the next start, or until `compact()`
-   * rebuilds it. To remove them immediately, delete with the option `append`, and handle that event in `apply`.
+   * A deletion, redaction or undeletion of its events rebuilds the state, and `upTo()` waits for that.
    *
    * @param fold The reducer that builds the state.
    * @param over A filter, an array of filters of which at least one must match, or a query without a window. Default:

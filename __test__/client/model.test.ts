@@ -14,7 +14,6 @@ import {
 import { type Client, connect } from '../../src/client/index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
-import { allowWarnings } from '../helpers/warnings.js'
 import { randomOf } from '../rpc/random.mjs'
 import { served } from '../server/servers.js'
 import { fileWith, grant, SECRET, signed } from '../server/signing.js'
@@ -185,7 +184,6 @@ async function follow(api: Client, filters: Filter[]) {
 }
 
 // The folds list no facts, and events expire.
-allowWarnings('TETRALOG_FOLD_PARTIAL')
 
 const seeds = Array.from({ length: 3 * SCALE }, (_, nth) => SEED * 10_000 + nth)
 

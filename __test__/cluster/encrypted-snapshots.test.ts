@@ -7,7 +7,7 @@ import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { gate, hold, twoNodes } from './nodes.js'
 
-allowWarnings(...OUTAGE_WARNINGS, 'TETRALOG_RETENTION_WAITS')
+allowWarnings(...OUTAGE_WARNINGS)
 
 const count = { name: 'count', snapshotEvery: 10, initial: () => 0, apply: (n: number) => n + 1 }
 const FEW = { name: 'few', match: {}, maxCount: 5 }
@@ -17,6 +17,9 @@ async function withEvents() {
   const eventsOf = (entity: string) => Array(20).fill(secretOf('a', 1, entity))
   await nodes.a.store.append([...eventsOf('e'), ...eventsOf('other')])
   await nodes.b.store.sync()
+  // The fold holds nothing, as after its release.
+  for (const { store } of [nodes.a, nodes.b])
+    vi.spyOn(embeddedContextOf(store).needs, 'ofStream').mockReturnValue(undefined)
   // Only the second node applies rules.
   embeddedContextOf(nodes.a.store).retention.close()
   return nodes
@@ -41,8 +44,8 @@ function holdRule(store: Store): Promise<() => void> {
   const spareAndHide = encryptedSnapshots.spareAndHide.bind(encryptedSnapshots)
   const { promise, resolve } = gate()
   return new Promise((reached) => {
-    vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementationOnce((rule, expiry, hide) =>
-      spareAndHide(rule, expiry, () => {
+    vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementationOnce((step, hide) =>
+      spareAndHide(step, () => {
         reached(resolve)
         return promise.then(hide)
       }),

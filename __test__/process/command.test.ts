@@ -402,13 +402,12 @@ test('redact counts first, hides members with --yes, lists its own, and takes on
 })
 
 test('delete tells before and after which states are lost with what a rule has hidden', async () => {
-  allowWarnings('TETRALOG_STATE_LOST')
   const store = await openStore(data)
   await store.append({ entity: 'order:1', fact: 'sent' })
   await store.snapshots.save('order:1', { name: 'order', version: 2, state: { total: 30 } })
   await store.retention.set({ name: 'orders', match: {}, behindSnapshot: 'order' })
   await store.close()
-  for (const more of [[], ['--yes']]) {
+  for (const more of [[], ['--yes', '--partial']]) {
     const { stdout } = await tetralog(['delete', data, '-e', 'order:1', '-f', 'placed', ...more])
     expect(JSON.parse(stdout)).toMatchObject({ events: 0, lostStates: ['order:1'] })
   }

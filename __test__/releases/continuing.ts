@@ -1,6 +1,8 @@
 // Goes on working with a store that writing/workloads.mjs has filled. The checks are independent of each other.
+
 import { expect } from 'vitest'
 import { type Receipt, type RecordedEvent, Store } from '../../index.js'
+import { holdsOf } from '../helpers/retention.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import {
   applied,
@@ -115,6 +117,14 @@ export const retention = async (first: Store, { has }: Fixture, open: Open): Pro
   // Rules are applied soon after a store has opened.
   await store.close()
   store = await open()
+  // They first wait for the records of folds, which earlier releases did not keep.
+  const heldBy = async () => new Set((await holdsOf(store)).map(({ name }) => name as string))
+  await expect.poll(heldBy).toContain('unknown-folds')
+  expect(await versionsOf(store, 'aged')).toEqual([1, 2])
+  await store.retention.release('unknown-folds')
+  // The workloads overlap, so the folds and consumers of the others hold these events too.
+  for (const name of await heldBy())
+    if (!(await store.retention.release(name))) await store.consumers.delete(name)
   const left: [string, number[]][] = [
     ['aged', [1]],
     ['sensor', [3]],
@@ -280,5 +290,5 @@ export async function expectToContinue(fixture: Fixture, open: Open): Promise<vo
   await store.close()
 }
 
-/** What a store warns of because the workloads overlap: their rules could expire timers, and name values of purged events. */
-export const WORKLOAD_WARNINGS = ['TETRALOG_TIMERS_MAY_EXPIRE', 'TETRALOG_FILTER_KEPT']
+/** What a store warns of because the workloads overlap: their rules name values of purged events. */
+export const WORKLOAD_WARNINGS = ['TETRALOG_FILTER_KEPT']

@@ -52,7 +52,6 @@ describe('of 0.1.0', () => {
   })
 
   test('an erasure loses only the states whose events had expired before, and names them', async () => {
-    allowWarnings('TETRALOG_RETENTION_WAITS')
     await withKeys(fixtureOf('expired-secrets'), undefined, async (store) => {
       await store.retention.set({ name: 'few', match: {}, maxCount: 1 })
       expect((await loaded(store, 'parcels', 'expired')).state).toBe(5)

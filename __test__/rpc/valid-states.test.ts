@@ -105,13 +105,12 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     'a snapshot at the version of a deleted event keeps out no later one, with %j',
     { tags: 'slow' },
     async (more) => {
-      allowWarnings('TETRALOG_STATE_LOST')
       const [store, fold] = [await (await create())(), { ...count, ...more }]
       await store.append([...sales('a', 9), { entity: 'a', fact: 'noted' }])
       await store.load(fold, 'a')
       await savedIs(store, { version: 9 })
       await store.retention.set({ ...BEHIND, maxCount: 4 })
-      await store.delete({ entity: 'a', fact: 'noted' })
+      await store.delete({ entity: 'a', fact: 'noted' }, { partial: true })
       await store.snapshots.save('a', { name: 'count', version: 8, state: 900 })
       await store.compact()
       expect((await store.load(fold, 'a')).state).toBe(900)
@@ -142,7 +141,6 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   })
 
   test('the order of filters and of their lists does not matter', async () => {
-    allowWarnings('TETRALOG_READ_MODEL_PARTIAL')
     const store = await (await create())()
     await store.append(sales('a', 10))
     await projected(store, [{ fact: ['sold', 'refunded'] }, { payload: { x: [1, 2], y: 3 } }])

@@ -22,21 +22,6 @@ test('a condition on an item of a list warns once, whatever the token', async ()
   expect(warnings).toEqual([expect.stringContaining('payload.emails is a list')])
 })
 
-test('a fold without facts that omits expired events warns once', async () => {
-  const { call, store } = await served()
-  await store.append(['a', 'a', 'b'].map((entity) => ({ entity, fact: 'measured' })))
-  await store.retention.set({ name: 'last', match: { fact: 'measured' }, maxCount: 1 })
-  const counts: number[] = []
-  for (const fields of [{ entity: 'b' }, { facts: ['other'] }, { partial: true }, {}, {}]) {
-    const body = { entity: 'a', ...fields }
-    const warnings = await warningsOf('TETRALOG_FOLD_PARTIAL', async () =>
-      expect((await call('/folds', { method: 'POST', body })).status).toBe(200),
-    )
-    counts.push(warnings.length)
-  }
-  expect(counts).toEqual([0, 0, 0, 1, 0])
-})
-
 const POST = {
   method: 'POST',
   headers: { 'content-type': 'application/json' },

@@ -18,13 +18,20 @@ export const secretsIn = (text) => text.match(/secret-\d+-\d+-[a-z]+\./g) ?? []
 /** Saved for each entity. Retention rules expire deposits behind its snapshots. */
 export const balance = {
   name: 'balance',
+  facts: ['deposited'],
   snapshotEvery: 2,
   initial: () => 0,
   apply: (cents, { payload }) => cents + payload.cents,
 }
 
 /** Saved for each query, which names a person's tag. */
-export const mails = { name: 'mails', snapshotEvery: 1, initial: () => 0, apply: (n) => n + 1 }
+export const mails = {
+  name: 'mails',
+  facts: ['registered', 'mailed'],
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (n) => n + 1,
+}
 
 /** A projection whose totals outlive their events. */
 export const samples = {

@@ -85,7 +85,12 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     }),
   ]
   await despiteOutages(() =>
-    store.retention.set({ name: 'lapsing', match: { fact: 'lapsing' }, maxAgeMs: 500 }),
+    store.retention.set({
+      name: 'lapsing',
+      match: { fact: 'lapsing' },
+      maxAgeMs: 500,
+      legalDeadline: true,
+    }),
   )
   consumers.push(
     await consume('timed', SET, effectOf('timed'), { ...PATIENT, ...DUE }),
@@ -111,9 +116,11 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     store.consumers.create('pulled', ASKED, { from: 'start', leaseMs: 1000, attempts: 1000 }),
   )
   const running = [
-    follow(store.subscribe({}), () => {}),
+    follow(store.subscribe({}, { partial: true }), () => {}),
     ...Object.entries(tenants).map(([name, tenant]) =>
-      follow(tenant.subscribe({}), ({ entity }) => assert.equal(tenantOf(entity), name)),
+      follow(tenant.subscribe({}, { partial: true }), ({ entity }) =>
+        assert.equal(tenantOf(entity), name),
+      ),
     ),
     ...[...projections, ...consumers, ...greeters, failing, refusing].map(({ stopped }) => stopped),
   ]

@@ -40,11 +40,6 @@ export const EXPECTED_WARNINGS = [
   ...OUTAGE_WARNINGS,
   'TETRALOG_CLOCK_OFF',
   'TETRALOG_RECORDED_AHEAD',
-  // A rule expires some timers on purpose.
-  'TETRALOG_TIMERS_MAY_EXPIRE',
-  'TETRALOG_EVENTS_MISSED',
-  // The projection without a filter has both deleted and expired events.
-  'TETRALOG_PROJECTION_OUTDATED',
   // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
   'TETRALOG_BUCKET',
 ]

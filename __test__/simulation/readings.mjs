@@ -150,7 +150,7 @@ export const READINGS = {
       lane.scratch,
       `${randomUUID()}${lane.pick(['', '.gz', hasZstd ? '.zst' : ''])}`,
     )
-    await lane.store.export(file, { format, match: { entity: `${lane.name}/*` } })
+    await lane.store.export(file, { format, match: { entity: `${lane.name}/*` }, partial: true })
     assertNoPlaintextInFile(file)
     await using(await Store.memory({ encryption: lane.encryption }), async (copy) => {
       await copy.import(file, { format })

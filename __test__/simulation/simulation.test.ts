@@ -15,8 +15,7 @@ import { hasZstd } from './files.mjs'
 import { EXPECTED_WARNINGS, Judge } from './judge.js'
 import { Run, SETTLING, type Slot, WAYS } from './run.js'
 
-// A read-only store cannot always tell that no expired event was of a projection. The judge compares the state all the same.
-allowWarnings(...EXPECTED_WARNINGS, 'TETRALOG_READ_MODEL_PARTIAL')
+allowWarnings(...EXPECTED_WARNINGS)
 
 const IS_FULL = process.env.TETRALOG_STRESS === 'full'
 /** The time for which each way begins new runs. CI makes one run of each. */

@@ -72,7 +72,9 @@ export function trafficOf(store, client, { by, options }, { random, note, isOuta
   async function reserve() {
     const [name, key] = [`name:${await store.query({ fact: 'reserved' }).count()}`, keys++]
     const event = { entity: `user:${by}`, fact: 'reserved', tags: [name], payload: { by, key } }
-    const appended = store.append(event, { unless: { match: { tags: { any: [name] } } } })
+    const appended = store.append(event, {
+      unless: { match: { fact: 'reserved', tags: { any: [name] } } },
+    })
     await noted(key, appended, 'ERR_CONDITION_FAILED')
   }
 

@@ -1,14 +1,14 @@
 // States and receipts that rest on events which rules have hidden, before and after these leave the files.
+
 import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { beforeEach, describe, expect, test } from 'vitest'
 import { type Fold, Store, uuidFrom } from '../../index.js'
 import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
 import { runWithProgress } from '../../src/native/progress.js'
 import { contextOf } from '../../src/store.js'
+import { setAndRelease } from '../helpers/retention.js'
 import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
@@ -63,7 +63,7 @@ describe('a load with asOf', () => {
     await store.load(saved, 'a')
     await reopen()
     await append('kkkkk')
-    await store.retention.set({ name: 'r', match: { fact: 'k' }, maxCount: 1 })
+    await setAndRelease(store, { name: 'r', match: { fact: 'k' }, maxCount: 1 })
     const before = await answers(saved)
     expect(before.slice(1, 3)).toEqual([1, hidden.code])
     await store.compact()
@@ -76,14 +76,13 @@ describe('the only snapshot of a fold with facts', () => {
     await append('nkkkkkn')
     await store.load(saved, 'a')
     await reopen()
-    await store.retention.set({ name: 'r', match: { fact: 'k' }, maxCount: 2 })
+    await setAndRelease(store, { name: 'r', match: { fact: 'k' }, maxCount: 2 })
   })
 
   test.each([
     ['redact', 6],
     ['delete', 5],
   ] as const)('outlives %s() of other facts, and compact()', async (call, version) => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
     for (const dryRun of [true, false]) {
       expect(await store[call]({ fact: 'n' }, { dryRun })).not.toHaveProperty('lostStates')
     }
@@ -112,7 +111,7 @@ describe('the only snapshot of a fold with facts', () => {
     const lost = { lostStates: ['a'] }
     expect(await store.redact({ fact: 'k' }, { dryRun: true })).toMatchObject(lost)
     await store.compact()
-    expect(await store.redact('a')).toMatchObject(lost)
+    expect(await store.redact('a', { partial: true })).toMatchObject(lost)
     await expect(store.load(saved, 'a')).rejects.toMatchObject(hidden)
   })
 })
@@ -131,7 +130,7 @@ test('a deletion names the read models that are lost with it', { tags: 'slow' },
   expect((await store.delete('till', { dryRun: true })).lostReadModels).toEqual(['sales', 'tills'])
   await store.compact()
   expect((await store.delete('sensor', { dryRun: true })).lostReadModels).toEqual(['sales'])
-  const { id, lostReadModels } = await store.delete('sensor')
+  const { id, lostReadModels } = await store.delete('sensor', { partial: true })
   expect(lostReadModels).toEqual(['sales'])
   expect(await total(tills)).toBe(5)
   await expect(total(sales)).rejects.toMatchObject(hidden)
@@ -140,7 +139,6 @@ test('a deletion names the read models that are lost with it', { tags: 'slow' },
 })
 
 test('a repeated command has the versions of the first one', async () => {
-  allowWarnings('TETRALOG_FOLD_PARTIAL')
   const events = [...'abababa'].map((entity) => ({ entity, fact: 'm' }))
   const command = () => store.execute(all, [{ fact: 'm' }], () => events, { id: uuidFrom('c') })
   await command()
@@ -172,27 +170,4 @@ test('values that were lost with a state log that was replaced are reported unti
   }
   await reopen()
   expect((await store.verify()).ok).toBe(true)
-})
-
-test('a deletion during the check for omitted events causes no false warning', async () => {
-  await using store = await Store.memory()
-  await store.append([
-    { entity: 'meter', fact: 'sampled' },
-    { entity: 'meter', fact: 'fitted' },
-    { entity: 'a', fact: 'mailed', tags: ['mail'] },
-  ])
-  await sleep(10)
-  await store.retention.set({ name: 'samples', match: { fact: 'sampled' }, maxAgeMs: 1 })
-  await store.compact()
-  const { native } = contextOf(store, 'test').session
-  const missed = native.missed.bind(native)
-  const spy = vi.spyOn(native, 'missed').mockImplementation(async (spec) => {
-    spy.mockRestore()
-    const count = await missed(spec)
-    await store.delete('meter')
-    return count
-  })
-  const load = () => store.load(all, [{ tags: { all: ['mail'] } }])
-  expect(await warningsOf('TETRALOG_FOLD_PARTIAL', load)).toEqual([])
-  expect(await store.stream('meter').toArray()).toEqual([])
 })

@@ -1,4 +1,5 @@
 // A consumer whose `order` or `due` changes between two releases, while events are unfinished.
+
 import { describe, expect, test } from 'vitest'
 import {
   type ConsumerOptions,
@@ -9,6 +10,7 @@ import {
 } from '../../index.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
+import { forceExpiry } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -198,13 +200,12 @@ testOfWriter(
 )
 
 test('a change of order counts the events that have expired among the unfinished ones', async () => {
-  allowWarnings('TETRALOG_EVENTS_MISSED')
   const store = await memoryStore()
   await store.append(eventsOf('abbbc'))
   const old = await release(store, { order: 'log' }, () => new Error('no'))
   await waitsFor(store, { error: 'no' })
   await old.consumer.close()
-  await store.retention.set({ name: 'newest', match: { entity: 'b' }, maxCount: 1 })
+  await forceExpiry(store, { match: { entity: 'b' }, maxCount: 1 })
   const next = await release(store, { order: 'entity' })
   await next.consumer.upTo()
   expect(sorted(next.handled)).toEqual([0, 3, 4])

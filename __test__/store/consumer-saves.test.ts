@@ -1,4 +1,5 @@
 // Saves, counts and compactions read a consumer's waiting keys in several steps. What changes meanwhile must not be lost.
+
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, PermanentError, type RecordedEvent, RetryLater, Store } from '../../index.js'
@@ -14,9 +15,9 @@ import { LogQuery } from '../../src/log/read/query.js'
 import { DueQueue } from '../../src/log/state/due-queue.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
+import { forceExpiry } from '../helpers/retention.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const QUIET = { from: 'start', retryDelayMs: [1, 1], onRetry() {}, onParked() {} } as const
 
@@ -153,12 +154,9 @@ describe.each([
   })
 
   test('is missed once if it has expired, like the events behind it', async () => {
-    allowWarnings('TETRALOG_EVENTS_MISSED')
     const { store, consumer, handled } = await failAfter(async (store) => {
       await store.append([booked('a'), booked('a'), booked('a')])
-      await sleep(10)
-      await store.retention.set({ name: 'all', match: { fact: 'booked' }, maxAgeMs: 1 })
-      await store.retention.delete('all')
+      await forceExpiry(store, { match: { fact: 'booked' }, maxCount: 0 })
     })
     const { position } = await store.append(booked('a'))
     await consumer.upTo(position)
@@ -187,10 +185,11 @@ test('a dead letter that is deleted before its save can be skipped once, until i
 })
 
 test('expired events are missed once if a save and a retry count them at the same time', async () => {
-  allowWarnings('TETRALOG_EVENTS_MISSED')
   // The clock stands still, so the handler of `b` never counts as slow, and holds up the retry.
-  await using store = await Store.memory({ time: manualTime() })
+  const time = manualTime()
+  await using store = await Store.memory({ time })
   await store.append([...'aaaab'].map(booked))
+  await time.advance(10)
   const [blocking, unblocked] = [gate(), gate()]
   const handle = async ({ position }: RecordedEvent): Promise<void> => {
     if (position === 0) throw new PermanentError('bounces')
@@ -202,8 +201,7 @@ test('expired events are missed once if a save and a retry count them at the sam
   const consumer = await store.consume('mails', { fact: 'booked' }, handle, options)
   await blocking.promise
   await store.consumers.parked('mails').toArray()
-  const keep = (maxCount: number) =>
-    store.retention.set({ name: 'last', match: { entity: 'a' }, maxCount })
+  const keep = (maxCount: number) => forceExpiry(store, { match: { entity: 'a' }, maxCount })
 
   // The save counts one expired event. Before it has its result, the retry counts three.
   await keep(3)
@@ -418,7 +416,7 @@ test.each([
       QUIET,
     )
     await retried.promise
-    await store.retention.set({ name: 'newest', match: {}, maxCount: 1 })
+    await forceExpiry(store, { match: {}, maxCount: 1 })
     await sleep(150)
     const ended = how === 'closes' ? consumer.close() : consumer.upTo()
     await setImmediate()
@@ -430,7 +428,6 @@ test.each([
 )
 
 test("an event is missed if the store's first expiry overtakes the read of its key's backlog", async () => {
-  allowWarnings('TETRALOG_EVENTS_MISSED')
   await using store = await Store.memory()
   await store.append([booked('a'), { entity: 'a', fact: 'noted' }, booked('a')])
   let isFailing = true
@@ -448,7 +445,12 @@ test("an event is missed if the store's first expiry overtakes the read of its k
     this: LogQuery<never>,
   ) {
     spy.mockRestore()
-    await store.retention.set({ name: 'notes', match: { fact: 'noted' }, maxAgeMs: 1 })
+    await store.retention.set({
+      name: 'notes',
+      match: { fact: 'noted' },
+      maxAgeMs: 1,
+      legalDeadline: true,
+    })
     return toArray.call(this)
   })
   onTestFinished(() => spy.mockRestore())

@@ -1,4 +1,5 @@
 // Retention rules beside encrypted snapshots of entities: erasing one person never costs the state of another.
+
 import { expect, test, vi } from 'vitest'
 import { type Fold, Store } from '../../index.js'
 import { removeErasedSnapshots, statesLostWith } from '../../src/features/encryption/lost-states.js'
@@ -9,11 +10,8 @@ import { contextOf } from '../../src/store.js'
 import type { RetentionRule } from '../../src/types/index.js'
 import { gate } from '../cluster/nodes.js'
 import { encryptingStore, keys, memoryVault } from '../helpers/encryption.js'
+import { holdMessages, setAndRelease } from '../helpers/retention.js'
 import { embeddedContextOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-
-const WAITS = 'TETRALOG_RETENTION_WAITS'
-allowWarnings(WAITS)
 
 const count: Fold<number> = {
   name: 'count',
@@ -51,10 +49,10 @@ async function snapshot(store: Store, fold = count, entity = 'account'): Promise
   )
 }
 
-/** Applies a rule that keeps five events. Returns the number of all that are left. */
+/** Applies a rule that keeps five events, without the hold of the fold itself. Returns the number of all that are left. */
 async function expire(store: Store, rule: Partial<RetentionRule> = {}): Promise<number> {
   await store.retention.delete('few')
-  await store.retention.set({ name: 'few', match: {}, maxCount: 5, ...rule })
+  await setAndRelease(store, { name: 'few', match: {}, maxCount: 5, ...rule })
   return store.all().count()
 }
 
@@ -82,10 +80,12 @@ test('a rule keeps the events of an encrypted snapshot, so its entity loads afte
   expect(await stateOf(second)).toBe(20)
 })
 
-testOfWriter('it says so once, with the advice to do without decrypting', async () => {
+testOfWriter('it says so, with the advice to do without decrypting', async () => {
   const { store } = await withSnapshot()
-  const warnings = await warningsOf(WAITS, () => expire(store).then(() => expire(store)))
-  expect(warnings).toEqual([expect.stringMatching(/'few'.*'count'.*decrypt: false/)])
+  await expire(store)
+  expect(await holdMessages(store)).toEqual([
+    expect.stringMatching(/'few'.*'count'.*decrypt: false/),
+  ])
 })
 
 test('it keeps only what the plain snapshot lacks, and goes on once that has all', async () => {
@@ -106,14 +106,13 @@ test('it keeps only what the plain snapshot lacks, and goes on once that has all
 const MIXED = [...credits(10, 'customer', 'account', 'viewed'), ...credits(10, 'customer')]
 test.each([
   ['all facts', 'all facts', undefined, {}, 20],
-  ['all facts', 'one fact', undefined, { fact: 'viewed' }, 11],
+  ['all facts', 'one fact', undefined, { fact: 'viewed' }, 20],
   ['one fact', 'all facts', ['credited'], {}, 10],
   ['one fact', 'another fact', ['credited'], { fact: 'viewed' }, 11],
   ['one fact', 'that fact', ['viewed'], { fact: 'viewed' }, 20],
 ])(
   'a fold of %s under a rule for %s keeps only the events that it needs',
   async (_, __, facts, match, left) => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
     const fold = { ...count, ...(facts && { facts }) }
     const { store } = await withSnapshot(MIXED, fold)
     expect(await expire(store, { match, maxCount: 1 })).toBe(left)
@@ -174,7 +173,8 @@ testOfWriter(
     const { writer } = embeddedContextOf(store)
     const [call, late] = [writer.call.bind(writer), gate()]
     let saving: Promise<unknown> | undefined
-    vi.spyOn(writer, 'call').mockImplementationOnce((...args) => {
+    vi.spyOn(writer, 'call').mockImplementation((...args) => {
+      if (args[0].name !== 'saveState') return call(...args)
       saving = late.promise.then(() => call(...args))
       return saving as never
     })
@@ -190,9 +190,15 @@ testOfWriter(
 testOfWriter('a rule waits for a snapshot that is being written', async () => {
   const { store } = await encryptingStore()
   await store.append(SHARED)
+  // The fold and the first rule are recorded beforehand, so that only the snapshot is slow.
+  await store.load(count, 'other')
+  await store.retention.set({ name: 'first', match: { fact: 'none' }, maxCount: 1 })
+  await store.retention.delete('first')
   const { state } = embeddedContextOf(store)
   const [set, slow] = [state.set.bind(state), gate()]
-  vi.spyOn(state, 'set').mockImplementationOnce((...args) => slow.promise.then(() => set(...args)))
+  vi.spyOn(state, 'set').mockImplementation((...args) =>
+    args[0] === 'snapshot' ? slow.promise.then(() => set(...args)) : set(...args),
+  )
   await store.load(count, 'account')
   const left = expire(store)
   await vi.waitFor(
@@ -212,7 +218,7 @@ testOfWriter('a rule goes on if events are purged while they wait', async () => 
   expect(await expiry.search()).toBe(30)
   await store.delete({ entity: 'purged' })
   await store.compact()
-  expect(await projections.hide('few', expiry)).toBe(0)
+  expect(await projections.hide({ expiry, isDeadline: false, report() {} }, async () => {})).toBe(0)
   expect(await store.all().count()).toBe(20)
 })
 
@@ -253,7 +259,7 @@ async function withSoleHolders() {
   await earlier.append([...SHARED, ...credits(20, 'courier', 'courier')])
   for (const entity of ['account', 'courier']) await snapshot(earlier, count, entity)
   const { encryptedSnapshots } = embeddedContextOf(earlier).projections
-  vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementation((_, __, hide) => hide())
+  vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementation((_, hide) => hide())
   expect(await expire(earlier)).toBe(10)
   await earlier.close()
   return { path, store: await openStore(path, { encryption }) }

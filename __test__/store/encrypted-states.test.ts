@@ -1,11 +1,13 @@
 // States of folds and read models that are made of encrypted events.
+
 import { expect, test, vi } from 'vitest'
 import type { Fold, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { encryptingStore, keys, secretOf } from '../helpers/encryption.js'
+import { holdMessages, setAndRelease } from '../helpers/retention.js'
 import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 let applied = 0
 const names: Fold<unknown[]> = {
@@ -156,8 +158,8 @@ test('retention rules rely only on the state without plaintext, so an erasure lo
   await store.retention.set({ name: 'behind', match: {}, behindSnapshot: 'names' })
   expect(await store.all().count()).toBe(4)
   const rule = { name: 'last', match: {}, maxCount: 1 }
-  const warnings = await warningsOf('TETRALOG_RETENTION_WAITS', () => store.retention.set(rule))
-  expect(warnings.every((text) => text.includes('decrypt: false'))).toBe(true)
+  await setAndRelease(store, rule)
+  for (const message of await holdMessages(store)) expect(message).toContain('decrypt: false')
   expect(await store.all().count()).toBe(3)
   await store.erase('a')
   expect(await view.upTo()).toEqual([1, 2, 3, ...WITHOUT_A])
@@ -204,7 +206,7 @@ test('a state in memory is not given out while erasures could go unnoticed', asy
 })
 
 test('a read model whose state without plaintext is lost is not made again from the rest', async () => {
-  allowWarnings('TETRALOG_STATE_LOST', 'TETRALOG_PROJECTION_STOPPED')
+  allowWarnings('TETRALOG_PROJECTION_STOPPED')
   const { store: first, open } = await encryptingStore()
   await first.append([...eventsOf('old', 5), ...eventsOf('gone', 1)])
   await first.project(names).upTo()
@@ -213,10 +215,8 @@ test('a read model whose state without plaintext is lost is not made again from 
   const view = store.project(names)
   await view.upTo()
   await store.retention.set({ name: 'last', match: { entity: 'old' }, maxCount: 1 })
-  expect(await store.delete('gone')).toMatchObject({ lostReadModels: ['names'] })
-  await store.append(PEOPLE)
-  await view.upTo()
-  await store.erase('a')
+  await view.upTo(await store.append(PEOPLE))
+  expect(await store.delete('gone', { partial: true })).toMatchObject({ lostReadModels: ['names'] })
   await expect(view.upTo()).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
 })
 

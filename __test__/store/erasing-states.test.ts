@@ -1,8 +1,10 @@
 // After a deletion and a compaction, state/ has no name, tag or value that only the deleted events had.
+
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Filter, Fold, Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { filesWith, nodeOf } from '../cluster/nodes.js'
+import { setAndRelease } from '../helpers/retention.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
@@ -45,7 +47,7 @@ async function reopen(): Promise<void> {
 }
 
 async function erase(): Promise<string[]> {
-  await store.delete(HERS.entity)
+  await store.delete(HERS.entity, { partial: true })
   await store.compact()
   return filesWith(path, SECRET)
 }
@@ -105,7 +107,7 @@ test('a query that was saved before her first event is erased too, and one of ot
 
 test.each([
   ['redacted', () => store.redact('shop', { tags: true })],
-  ['expired', () => store.retention.set({ name: 'one', match: { entity: 'shop' }, maxCount: 1 })],
+  ['expired', () => setAndRelease(store, { name: 'one', match: { entity: 'shop' }, maxCount: 1 })],
 ])('the query for a tag that is %s is erased', async (_, hide) => {
   await store.append([{ ...OTHER, tags: HERS.tags }, OTHER])
   await store.load(count, [{ tags: { all: HERS.tags } }])
@@ -168,14 +170,12 @@ describe('under a retention rule', () => {
   })
 
   test('a projection that has lost expired events with her is still refused', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
     await store.append([HERS, HERS])
     const filter = { entity: HERS.entity }
     await project(filter)
     await expire()
     expect(await erase()).toEqual([])
     await expect(project(filter)).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
-    allowWarnings('TETRALOG_READ_MODEL_PARTIAL')
     await store.project(count, filter, { partial: true }).upTo()
     expect(await project(filter)).toBe(0)
   })
@@ -189,7 +189,7 @@ describe('under a retention rule', () => {
     const filter = { entity: [HERS.entity, eve.entity, bob.entity] }
     await project(filter)
     expect(await erase()).toEqual([])
-    await store.delete(eve.entity)
+    await store.delete(eve.entity, { partial: true })
     await store.compact()
     expect(filesWith(path, eve.entity)).toEqual([])
     await expire()
@@ -247,7 +247,7 @@ describe('under a retention rule', () => {
     await consumer.upTo()
     await consumer.close()
     await new Promise((resolve) => setTimeout(resolve, 5))
-    await store.retention.set({ name: 'all', match: {}, maxAgeMs: 1 })
+    await store.retention.set({ name: 'all', match: {}, maxAgeMs: 1, legalDeadline: true })
     await store.compact()
     expect(filesWith(path, SECRET)).toEqual([])
   })

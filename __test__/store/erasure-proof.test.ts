@@ -84,9 +84,8 @@ describe.each([
     expect(await store.erase('a')).toEqual(erasure(1, 'savedStates'))
     expect(await store.erase('a')).toEqual(erasure(0, 'savedStates'))
 
-    allowWarnings('TETRALOG_STATE_LOST')
     const { version } = await store.load(customer, 'a')
-    await store.redact('a')
+    await store.redact('a', { partial: true })
     await store.snapshots.save('a', { name, revision, version, state: {} })
     await store.compact()
     expect(await store.erase('a')).toEqual(erasure(0))
@@ -148,12 +147,11 @@ describe.each([
   })
 
   test('is reported if those encrypted events have expired, until it is corrected', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
     const store = await (await releases())(personal)
     await store.append([shipped('a'), visit])
     await expire(store)
     expect(await store.erase('a')).toEqual(erasure(1, 'savedStates'))
-    await store.redact('a')
+    await store.redact('a', { partial: true })
     expect(await store.erase('a')).toEqual(erasure(0, 'savedStates'))
     await store.snapshots.save('a', { name, revision, version: 1, state: {} })
     await store.compact()

@@ -1,4 +1,5 @@
 // Events that fail: what they mean, that they hold up no others, and that any number of them can wait.
+
 import { describe, expect, test } from 'vitest'
 import {
   type Delivery,
@@ -10,11 +11,9 @@ import {
   Store,
 } from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { forceExpiry } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
-
-allowWarnings('TETRALOG_EVENTS_MISSED')
 
 const HOUR = 3_600_000
 const QUIET = { from: 'start', onRetry() {}, onParked() {} } as const
@@ -464,7 +463,7 @@ test.each(['retry', 'done'])(
     await store.consumers.create('c', {}, { from: 'start' })
     const [{ lease = '' } = {}] = await store.consumers.receive('c')
     await store.consumers.settle('c', { [list]: [lease] })
-    await store.retention.set({ name: 'one', match: {}, maxCount: 1 })
+    await forceExpiry(store, { match: {}, maxCount: 1 })
     expect(await store.consumers.receive('c', { waitMs: 20_000 })).toMatchObject([
       { event: { position: 19 } },
     ])

@@ -7,7 +7,6 @@ import { tetralog } from '../helpers/command.js'
 import { declaringStore, registered } from '../helpers/encryption.js'
 import { filesIn } from '../helpers/keys.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 
 const newFile = () => join(temporaryFolder(), 'events.ndjson')
 const modeOf = (path: string) => statSync(path).mode & 0o777
@@ -37,7 +36,11 @@ test('the export of a whole store names what it lacks', async () => {
   await store.meta.set('value', 1)
   await store.indexes.create({ name: 'ids', on: 'id' })
   await store.close()
-  expect((await tetralog(['export', path])).stderr).toMatch(
+  expect(await tetralog(['export', path])).toMatchObject({
+    stdout: '',
+    stderr: expect.stringContaining('--partial'),
+  })
+  expect((await tetralog(['export', path, '--partial'])).stderr).toMatch(
     /'tetralog backup'.*checkpoints.*timers.*dead letters.*expired.*rules.*meta.*indexes.*personal data\n$/,
   )
   expect(await tetralog(['export', path, '--entity', 'b'])).toMatchObject({ code: 0, stderr: '' })

@@ -115,7 +115,12 @@ describe('one long step does all that falls due', () => {
     await using other = await Store.memory({ time })
     for (const one of [store, other]) {
       await one.append(['a', 'b', 'c'].map((entity) => ({ entity, fact: 'f' })))
-      await one.retention.set({ name: 'hour', match: { entity: 'old' }, maxAgeMs: HOUR_MS })
+      await one.retention.set({
+        name: 'hour',
+        match: { entity: 'old' },
+        maxAgeMs: HOUR_MS,
+        legalDeadline: true,
+      })
       await one.append({ entity: 'old', fact: 'f' })
     }
     let calls = 0

@@ -1,8 +1,9 @@
 // Followers learn how many events they missed, because retention rules had hidden them before.
+
 import { expect, test } from 'vitest'
 import { manualTime, Store, type Subscription } from '../../index.js'
+import { forceExpiry } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const order = (nth: number) => ({
   entity: `order:${nth % 5}`,
@@ -14,7 +15,7 @@ const orders = Array.from({ length: 40 }, (_, nth) => order(nth))
 const keepOne = { name: 'last', match: { fact: ['placed', 'paid'] }, maxCount: 1 }
 const missedBy = async (store: Store, name: string) => (await store.consumers.get(name))?.missed
 
-test('a consumer that stood still tells how many, and warns once', async () => {
+test('a consumer that stood still tells how many', async () => {
   const store = await memoryStore()
   const handled: number[] = []
   const start = () =>
@@ -29,7 +30,7 @@ test('a consumer that stood still tells how many, and warns once', async () => {
   expect(await missedBy(store, 'c')).toBe(0)
   // What people have deleted is not missed, before and after a rule.
   await store.delete('order:1', { upTo: 10 })
-  await store.retention.set(keepOne)
+  await forceExpiry(store, keepOne)
   await store.delete('order:2', { upTo: 10 })
   const missed = orders.flatMap(({ entity, fact }, nth) => {
     const isDeleted = nth < 10 && (entity === 'order:1' || entity === 'order:2')
@@ -42,36 +43,22 @@ test('a consumer that stood still tells how many, and warns once', async () => {
   expect(left).toBeGreaterThanOrEqual(5)
   expect(left).toBeLessThanOrEqual(missed.length)
 
-  const warnings = await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
-    const after = await start()
-    await after.upTo()
-    expect(await missedBy(store, 'c')).toBe(left)
-    await after.close()
-  })
-  expect(warnings).toEqual([expect.stringMatching(/^The consumer 'c' missed events/)])
+  const after = await start()
+  await after.upTo()
+  expect(await missedBy(store, 'c')).toBe(left)
+  await after.close()
   expect(handled).toEqual([0, 37, 39])
   // The number stays, and the place has passed those that were missed.
   expect(await missedBy(store, 'c')).toBe(left)
-  const warnedAgain = await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
-    const again = await start()
-    await again.upTo()
-    await again.close()
-  })
-  expect(warnedAgain).toEqual([])
 })
 
-test('a new consumer knows what it never gets, and that is no warning', async () => {
+test('a new consumer knows what it never gets', async () => {
   const store = await memoryStore()
   await store.append(orders)
   await store.retention.set(keepOne)
-  const warnings = await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
-    await (await store.consume('new', {}, () => {}, { from: 'start' })).upTo()
-    // In the background it could hide the next events before the consumer has them.
-    await store.retention.delete(keepOne.name)
-    await store.append(orders)
-    await store.consume('now', {}, () => {}, { from: 'now' })
-  })
-  expect(warnings).toEqual([])
+  await (await store.consume('new', {}, () => {}, { from: 'start' })).upTo()
+  await store.append(orders)
+  await store.consume('now', {}, () => {}, { from: 'now' })
   expect([await missedBy(store, 'new'), await missedBy(store, 'now')]).toEqual([35, 0])
 })
 
@@ -91,7 +78,7 @@ test('a subscription counts them as it passes, in other openers too', async () =
     return passed
   }
   for (const opener of [store, reader]) {
-    const after = { after: 20 }
+    const after = { after: 20, partial: true }
     expect(await counts(opener.subscribe())).toEqual(
       [35, 36, 37, 38, 39, 40].map((position) => [position, 35]),
     )
@@ -100,15 +87,14 @@ test('a subscription counts them as it passes, in other openers too', async () =
   }
 })
 
-test('a read model counts those that it came too late for', async () => {
-  allowWarnings('TETRALOG_FOLD_PARTIAL')
+test('a partial projection counts those that it came too late for', async () => {
   const store = await memoryStore()
   const count = { initial: () => 0, apply: (events: number) => events + 1 }
   const early = store.project(count)
   await store.append(orders)
   expect(await early.upTo()).toBe(40)
   await store.retention.set(keepOne)
-  const late = store.project(count, { fact: 'placed' })
+  const late = store.project(count, { fact: 'placed' }, { partial: true })
   await Promise.all([early.upTo(), late.upTo()])
   expect([early.missed, early.state]).toEqual([0, 40])
   expect([late.missed, late.state]).toEqual([18, 2])
@@ -118,38 +104,44 @@ test.each([
   ['deleted', (store: Store) => store.delete('order:0', { upTo: 3 }), false],
   ['expired', (store: Store) => store.retention.set(keepOne), true],
 ])(
-  'a subscription passes events that were %s and purged while it was busy',
+  'a partial subscription passes events that were %s and purged while it was busy, and another only deleted ones',
   async (_, hide, isMissed) => {
     const store = await openStore(temporaryFolder())
     const placed = { entity: 'order:0', fact: 'placed' }
     await store.append({ ...placed, entity: 'first' })
-    await warningsOf('TETRALOG_EVENTS_MISSED', async () => {
-      await using subscription = store.subscribe({ fact: 'placed' })
-      const events = subscription[Symbol.asyncIterator]()
-      expect((await events.next()).value).toMatchObject({ position: 0 })
-      await store.append([placed, placed, placed, placed])
-      await hide(store)
-      await store.compact()
-      expect((await events.next()).value).toMatchObject({ position: 4 })
-      expect(subscription.missed > 0).toBe(isMissed)
-    })
+    const [events, strict] = [true, false].map((partial) =>
+      store.subscribe({ fact: 'placed' }, { partial }),
+    ) as [Subscription, Subscription]
+    const next = async (one: Subscription) =>
+      one[Symbol.asyncIterator]()
+        .next()
+        .then(
+          ({ value }) => value?.position,
+          ({ code }) => code,
+        )
+    expect([await next(events), await next(strict)]).toEqual([0, 0])
+    await store.append([placed, placed, placed, placed])
+    await hide(store)
+    await store.compact()
+    expect([await next(events), events.missed > 0]).toEqual([4, isMissed])
+    expect(await next(strict)).toBe(isMissed ? 'ERR_HISTORY_HIDDEN' : 4)
   },
 )
 
 test('a timer counts as missed although a compaction has kept no record of its event', async () => {
-  allowWarnings('TETRALOG_TIMERS_MAY_EXPIRE', 'TETRALOG_EVENTS_MISSED')
   const time = manualTime()
   await using store = await Store.memory({ time })
   const delays = [0, 0, 60_000, 0, 0, 0]
   await store.append(
     delays.map((ms) => ({ ...order(0), payload: { at: time.now.getTime() + ms } })),
   )
+  await time.advance(10)
   const consumer = await store.consume('c', {}, () => {}, {
     from: 'start',
     due: { at: 'payload.at' },
   })
   await consumer.upTo()
-  await store.retention.set(keepOne)
+  await forceExpiry(store, keepOne)
   await store.compact()
   await time.advance(61_000)
   await consumer.upTo()
@@ -157,7 +149,6 @@ test('a timer counts as missed although a compaction has kept no record of its e
 })
 
 test('a parked event of an unordered consumer counts as missed without such a record too', async () => {
-  allowWarnings('TETRALOG_EVENTS_MISSED')
   const store = await memoryStore()
   await store.append(Array.from({ length: 6 }, () => order(0)))
   const handled = new Set<number>()
@@ -171,7 +162,7 @@ test('a parked event of an unordered consumer counts as missed without such a re
     { from: 'start', order: 'none', attempts: 1, onParked() {} },
   )
   await consumer.upTo()
-  await store.retention.set(keepOne)
+  await forceExpiry(store, keepOne)
   await store.compact()
   await store.consumers.retry('c')
   await consumer.upTo()

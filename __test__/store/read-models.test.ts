@@ -1,8 +1,10 @@
 // Read models beside retention rules: what a rule hides, their saved states have.
+
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
+import { holdMessages } from '../helpers/retention.js'
 import {
   embeddedContextOf,
   eventsOf,
@@ -11,10 +13,9 @@ import {
   testOfWriter,
   testWithFiles,
 } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const DAY_MS = 24 * 3_600_000
-const WAITS = 'TETRALOG_RETENTION_WAITS'
 
 interface Count {
   events: number
@@ -41,21 +42,6 @@ async function reopen(): Promise<void> {
 }
 
 const seen = (of = store) => of.query({ entity: 'a' }).count()
-
-test('queries are answered from what can be seen, whatever rules have hidden', async () => {
-  allowWarnings('TETRALOG_FOLD_PARTIAL')
-  const over = [{ entity: 'a' }]
-  await store.retention.set(last)
-  for (const change of [async () => {}, () => store.compact()]) {
-    await change()
-    expect(await store.load({ ...count, name: undefined }, over)).toMatchObject({
-      state: { events: 1 },
-    })
-    expect(await store.execute(count, over, () => {})).toMatchObject({ head: 5 })
-    expect(await store.load(count, over, { asOf: 1 })).toMatchObject({ state: { events: 0 } })
-    expect(await store.project({ ...count, name: undefined }, over).upTo()).toEqual({ events: 1 })
-  }
-})
 
 describe('before a rule hides events', () => {
   testWithFiles('a read model that runs has them, and is saved', async () => {
@@ -90,7 +76,7 @@ describe('before a rule hides events', () => {
     await store.delete('b')
     await store.retention.set(last)
     expect(await seen()).toBe(1)
-    expect(await running.upTo()).toEqual({ events: 6 })
+    expect(await running.upTo()).toEqual({ events: 4 })
     await reopen()
     expect(await store.project(count).upTo()).toEqual({ events: 4 })
   })
@@ -118,9 +104,8 @@ describe('before a rule hides events', () => {
   })
 })
 
-describe('a rule waits, and a warning says why,', () => {
-  const waits = (run: () => unknown) => warningsOf(WAITS, run)
-  const set = () => store.retention.set(last)
+describe('a rule waits, and problems() says why,', () => {
+  const waits = () => store.retention.set(last).then(() => holdMessages(store))
 
   test('while a state cannot be saved', async () => {
     allowWarnings('TETRALOG_NO_SNAPSHOT')
@@ -134,8 +119,8 @@ describe('a rule waits, and a warning says why,', () => {
     }
     const running = store.project(sums)
     await running.upTo()
-    expect(await waits(set)).toEqual([
-      expect.stringMatching(/rule 'last' waits .* projection 'money' .* instance of Money/),
+    expect(await waits()).toEqual([
+      expect.stringMatching(/rule 'last' keeps .* projection 'money' .* instance of Money/),
     ])
     expect(await seen()).toBe(4)
     expect(running.state.last).toBeInstanceOf(Money)
@@ -151,8 +136,8 @@ describe('a rule waits, and a warning says why,', () => {
       },
     }
     await expect(store.project(fold).upTo()).rejects.toThrow('no connection')
-    expect(await waits(set)).toEqual([
-      expect.stringMatching(/'count' needs, because .*no connection/),
+    expect(await waits()).toEqual([
+      expect.stringMatching(/'count' has not saved them: .*no connection/),
     ])
     expect(await seen()).toBe(4)
     isBroken = false
@@ -160,9 +145,7 @@ describe('a rule waits, and a warning says why,', () => {
   })
 })
 
-test('a rule waits a week for a read model that does not run, which is told what it lacks', {
-  tags: 'slow',
-}, async () => {
+test('a stopped projection that a legal deadline has passed is told what it lacks', async () => {
   const time = manualTime(new Date('2026-01-01'))
   const aging = await Store.memory({ time })
   await aging.append(eventsOf('a', 4))
@@ -170,18 +153,11 @@ test('a rule waits a week for a read model that does not run, which is told what
   await first.upTo()
   await first.close()
   await aging.append(eventsOf('a', 4))
-  await aging.retention.set(last)
-  expect(await seen(aging)).toBe(4)
-  const hoursLater = async () => {
-    time.advance(DAY_MS / 4)
-    return seen(aging)
-  }
-  const warnings = await warningsOf(WAITS, () =>
-    expect.poll(hoursLater, { timeout: 20_000 }).toBe(1),
-  )
-  expect(warnings).toEqual([expect.stringContaining('does not run')])
-  expect(time.now.getTime()).toBeGreaterThanOrEqual(Date.UTC(2026, 0, 8))
-  const lacking = { code: 'ERR_HISTORY_HIDDEN', entity: 'a', version: 6 }
+  await time.advance(2 * DAY_MS)
+  await aging.append(eventsOf('a', 1))
+  await aging.retention.set({ name: 'law', match: {}, maxAgeMs: DAY_MS, legalDeadline: true })
+  expect(await seen(aging)).toBe(1)
+  const lacking = { code: 'ERR_HISTORY_HIDDEN', entity: 'a', version: 7 }
   await expect(aging.project(count).upTo()).rejects.toMatchObject(lacking)
   const next = aging.project(count, undefined, { partial: true })
   expect(await next.upTo()).toEqual({ events: 5 })
@@ -207,8 +183,7 @@ describe('a saved state that alone has hidden events, and is of no use any more,
   })
 
   test('is missed when an event in it was deleted, until somebody begins anew', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
-    await store.delete('b')
+    await store.delete('b', { partial: true })
     await store.compact()
     await expect(store.project(count).upTo()).rejects.toMatchObject(lost)
     const partial = store.project(count, undefined, { partial: true })
@@ -253,15 +228,12 @@ test('of states over queries that change with each call, a few are kept', {
   expect(await saved()).toBe(64)
 })
 
-test('a read model that is saved nowhere is told what it lacks', async () => {
+test('a new projection, or one that is saved nowhere, is refused if it lacks events', async () => {
   await store.retention.set(last)
   const reader = await openStore(path, { readOnly: true })
-  const warnings = await warningsOf('TETRALOG_READ_MODEL_PARTIAL', async () => {
-    expect(await reader.project(count).upTo()).toEqual({ events: 3 })
-    expect(await reader.project(count, { entity: 'b' }).upTo()).toEqual({ events: 2 })
-    expect(await store.project(count).upTo()).toEqual({ events: 3 })
-  })
-  expect(warnings).toEqual([expect.stringContaining('only where the store is written')])
+  for (const one of [reader, store])
+    await expect(one.project(count).upTo()).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
+  expect(await reader.project(count, { entity: 'b' }).upTo()).toEqual({ events: 2 })
 })
 
 /** Compacts, and deletes after the saved states were renewed and before the engine begins. */

@@ -1,10 +1,11 @@
 // What a program is told when deletions and retention rules take more, or less, than it may expect.
+
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Fold, generateKey, manualTime, type RecordedEvent, Store } from '../../index.js'
+import { holdMessages } from '../helpers/retention.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { nextWarning, warningsOf } from '../helpers/warnings.js'
+import { warningsOf } from '../helpers/warnings.js'
 
-const PARTIAL = 'TETRALOG_FOLD_PARTIAL'
 const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
 const count: Fold<number> = { initial: () => 0, apply: (events) => events + 1 }
 const named = { ...count, name: 'count' }
@@ -21,27 +22,33 @@ beforeEach(async () => {
 
 const expire = () => store.retention.set({ name: 'last', match: measured, maxCount: 1 })
 
-describe('a state that omits expired events', () => {
-  test.each<[string, () => Promise<unknown>, string]>([
-    ['a load of an entity', () => store.load({ ...count }, entity), 'List the facts'],
-    ['a command', () => store.execute(named, entity, () => {}), "the fold 'count'"],
-    ['a load of a query', () => store.load(count, [measured]), 'its query'],
-    ['a load by tag', () => store.load(count, [{ tags: { any: ['measured'] } }]), 'its query'],
-    ['a load by content', () => store.load(count, [{ payload: { by: 'Ada' } }]), 'its query'],
-    ['a projection without a name', () => store.project(count).upTo(), 'Give the fold a name'],
-  ])('warns once in %s', async (_, run, text) => {
+describe('a state that would omit expired events', () => {
+  const hidden = { code: 'ERR_HISTORY_HIDDEN' }
+
+  test.each<[string, () => Promise<unknown>]>([
+    ['a load of an entity', () => store.load({ ...count }, entity)],
+    ['a command', () => store.execute(named, entity, () => {})],
+    ['a command over a query', () => store.execute(named, [measured], () => {})],
+    ['a load of a query', () => store.load(count, [measured])],
+    ['a load of the past', () => store.load(count, [measured], { asOf: 1 })],
+    ['a load by tag', () => store.load(count, [{ tags: { any: ['measured'] } }])],
+    ['a load by content', () => store.load(count, [{ payload: { by: 'Ada' } }])],
+    ['a projection without a name', () => store.project(count).upTo()],
+  ])('is refused in %s, also after a purge', async (_, run) => {
     await expire()
-    expect(await warningsOf(PARTIAL, () => run().then(run))).toEqual(once(text))
+    await expect(run()).rejects.toMatchObject(hidden)
+    await store.compact()
+    await expect(run()).rejects.toMatchObject(hidden)
   })
 
-  test('is quiet if it does not need them, has them in a snapshot, or is partial', async () => {
+  test('is returned if it does not need them, has them in a snapshot, or is partial', async () => {
     await store.snapshots.save(entity, { name: 'count', revision: 1, version: 3, state: 4 })
     await expire()
     await store.compact()
     const loaded = await Promise.all([
       store.load({ ...count, facts: ['installed'] }, entity),
       store.load(count, [{ fact: 'installed' }]),
-      store.load(count, [{ tags: { any: ['installed'] } }]),
+      store.load(count, [{ fact: 'installed', tags: { any: ['installed'] } }]),
       store.load(count, 'machine:2'),
       store.load(named, entity),
       store.load(count, entity, { partial: true }),
@@ -50,44 +57,34 @@ describe('a state that omits expired events', () => {
     expect(await store.project(count, {}, { partial: true }).upTo()).toBe(2)
   })
 
-  test('warns in a projection whose filter has changed, but not in an unrelated one', async () => {
+  test('is refused in a projection whose filter has changed, but not in an unrelated one', async () => {
     await store.project(named, measured).upTo()
     await expire()
     expect(await store.project(named, { fact: 'installed' }).upTo()).toBe(1)
     const widen = () => store.project(named, { fact: ['measured', 'moved'] }).upTo()
-    expect(await warningsOf('TETRALOG_READ_MODEL_PARTIAL', widen)).toEqual(once('new filters'))
+    await expect(widen()).rejects.toMatchObject(hidden)
   })
 })
 
-test.each([{ maxCount: 100 }, { behindSnapshot: 'other' }])(
-  'a command warns of a rule with %o that does not wait for its fold',
-  async (limit) => {
-    await expire()
-    const match = { entity: 'order:*' }
-    await store.retention.set({ name: 'aged', match, maxAgeMs: 1e9 })
-    await store.retention.set({ name: 'behind', match, maxCount: 1, behindSnapshot: 'count' })
-    await store.retention.set({ name: 'threat', match, ...limit })
-    const warnings = await warningsOf(PARTIAL, async () => {
-      const warned = nextWarning(PARTIAL)
-      for (const order of ['order:1', 'order:2']) await store.execute(named, order, () => {})
-      await warned
-    })
-    expect(warnings).toEqual(once("rule 'threat'"))
-  },
-)
-
-test('a deletion that destroys states warns, unless a dry run has predicted it', async () => {
-  await store.project(named).upTo()
+test('a deletion that would destroy states is refused, unless it is partial', async () => {
+  const projection = store.project(named)
+  await projection.upTo()
   await store.snapshots.save(entity, { name: 'count', revision: 1, version: 3, state: 4 })
   await store.retention.set({ name: 'behind', match: {}, behindSnapshot: 'count' })
-  await store.redact(measured, { dryRun: true })
-  await store.undelete((await store.redact(measured)).id)
-  expect(await warningsOf('TETRALOG_STATE_LOST', () => store.redact(measured))).toEqual(
-    once("1 entity and the projection 'count'"),
-  )
+  await projection.close()
+  const lost = { lostStates: [entity], lostReadModels: ['count'] }
+  expect(await store.redact(measured, { dryRun: true })).toMatchObject(lost)
+  for (const call of ['delete', 'redact'] as const)
+    await expect(store[call](measured)).rejects.toMatchObject({
+      code: 'ERR_HISTORY_HIDDEN',
+      written: false,
+      message: expect.stringMatching(/1 entity and the projection 'count'.*partial: true/),
+    })
+  expect((await store.load(named, entity)).state).toBe(4)
+  expect(await store.redact(measured, { partial: true })).toMatchObject(lost)
 })
 
-describe('at a compaction, a running projection', () => {
+describe('a running projection', () => {
   const authorOf = ({ payload }: RecordedEvent) => (payload as { by?: string }).by
 
   test.each([undefined, 'authors'])(
@@ -112,21 +109,16 @@ describe('at a compaction, a running projection', () => {
     },
   )
 
-  test.each([
-    ['expired', expire],
-    ['failed', async () => {}],
-  ])('keeps its state and warns once if it cannot be rebuilt: %s', async (why, prepare) => {
+  test('stops if its apply cannot handle what is left', async () => {
     const projection = store.project<number>({
       initial: () => 0,
       apply: (letters, event) => letters + (authorOf(event) as string).length,
     })
     await projection.upTo()
-    await prepare()
+    const stopped = expect(projection.stopped).rejects.toThrow(TypeError)
     await store.redact({ fact: 'installed' }, { members: ['by'] })
-    const compact = () => store.compact().then(() => projection.upTo())
-    expect(await warningsOf(OUTDATED, () => compact().then(compact))).toEqual(once(why))
-    await store.append({ entity, fact: 'moved', payload: { by: 'Bo' } })
-    expect(await projection.upTo()).toBe(14)
+    await expect(projection.upTo()).rejects.toThrow(TypeError)
+    await stopped
   })
 })
 
@@ -210,9 +202,8 @@ testOfWriter(
     await people.erase('b')
     await piano.append({ entity, fact: 'key', payload: 'C' })
     const before = await vault.query().count()
-    expect(await warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000))).toEqual(
-      once('vault'),
-    )
+    await time.advance(600_000)
+    expect(await holdMessages(vault)).toEqual(once('vault'))
     expect([await vault.query().count(), await piano.query().count()]).toEqual([before, 0])
   },
 )
@@ -229,7 +220,7 @@ async function vaultWithRule() {
     vault,
     people,
     register: (entity: string) => people.append({ entity, fact: 'registered', payload: {} }),
-    runRule: () => warningsOf('TETRALOG_RETENTION_WAITS', () => time.advance(600_000)),
+    runRule: () => time.advance(600_000).then(() => holdMessages(vault)),
   }
 }
 
@@ -260,7 +251,7 @@ testOfWriter("a rule expires events with the fact 'erased' in other stores", asy
   expect(await audit.query().count()).toBe(0)
 })
 
-describe('a reference to a state that a compaction has replaced', () => {
+describe('a reference to a state that a rebuild has replaced', () => {
   type Seen = { total: number; positions: Set<number> }
   const seen: Fold<Seen> = {
     initial: () => ({ total: 0, positions: new Set() }),
@@ -303,7 +294,7 @@ describe('a reference to a state that a compaction has replaced', () => {
   })
 })
 
-test('close() ends the rebuild that a compaction has started', async () => {
+test('close() ends the rebuild that a deletion has started', async () => {
   const events = 20_000
   await store.append(Array(events).fill({ entity, fact: 'kept' }))
   let applied = 0

@@ -7,7 +7,6 @@ import { expect, test, vi } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const ENTITIES = ['a', 'b']
 /** Rules take only the first two. */
@@ -126,7 +125,6 @@ async function run(steps: readonly Step[]): Promise<void> {
 test(
   'read models have the whole history, and no call fails that worked before',
   async () => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
     const steps = fc.array(step, { minLength: 5, maxLength: 30 })
     await fc.assert(fc.asyncProperty(steps, run), cases(12))
   },

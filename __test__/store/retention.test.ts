@@ -11,7 +11,6 @@ import {
   testOfWriter,
   testWithFiles,
 } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const DAY_MS = 24 * 3_600_000
 const PATIENTLY = { timeout: 10_000 }
@@ -205,15 +204,14 @@ describe('what a rule has hidden is missed by', () => {
     ],
   ]
 
-  test.each(later)('states about its facts alone, %s', async (_, change) => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
+  test.each(later)('states about its facts, or about all, %s', async (_, change) => {
     await store.append(eventsOf('a', 4))
     await store.retention.set({ name: 'rule', match: { fact: ['f0', 'f1'] }, maxCount: 1 })
     await change()
     await expect(store.load(f0, 'a')).rejects.toMatchObject({ ...hidden, version: 4 })
     expect(await store.load(f3, 'a')).toEqual({ state: { events: 2 }, version: 7 })
-    expect(await store.load(all, 'a')).toEqual({ state: { events: 5 }, version: 7 })
-    expect(await store.execute(all, 'a', () => ({ fact: 'x' }))).toMatchObject({ version: 8 })
+    await expect(store.load(all, 'a')).rejects.toMatchObject({ ...hidden, version: 4 })
+    expect(await store.execute(f3, 'a', () => ({ fact: 'x' }))).toMatchObject({ version: 8 })
   })
 
   test.each(later)('every state, if it takes whole histories, %s', async (_, change) => {
@@ -226,7 +224,6 @@ describe('what a rule has hidden is missed by', () => {
   })
 
   test.each(later)('the fold behind whose snapshot it hides them, %s', async (_, change) => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
     await store.load(count, 'a')
     await expect.poll(() => store.snapshots.list('a').count(), PATIENTLY).toBe(1)
     const rule = { name: 'rule', match: { fact: ['f0', 'f1'] }, behindSnapshot: 'count' }
@@ -235,15 +232,15 @@ describe('what a rule has hidden is missed by', () => {
     expect(await store.load(count, 'a')).toMatchObject({ state: { events: 4 } })
     const next = { ...count, revision: 2 }
     await expect(store.load(next, 'a')).rejects.toMatchObject({ ...hidden, version: 1 })
-    expect(await store.load(all, 'a')).toMatchObject({ state: { events: 2 } })
+    expect(await store.load(f3, 'a')).toMatchObject({ state: { events: 1 } })
   })
 
   test('each state by the filter that has hidden them, if only some filters name facts', async () => {
-    allowWarnings('TETRALOG_FOLD_PARTIAL')
     const match = [{ fact: 'f0' }, { entity: 'b' }]
     await store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])
     await store.retention.set({ name: 'rule', match, maxCount: 1 })
-    expect(await store.load(all, 'a')).toMatchObject({ state: { events: 4 } })
+    expect(await store.load(f3, 'a')).toMatchObject({ state: { events: 1 } })
+    await expect(store.load(f0, 'a')).rejects.toMatchObject({ ...hidden, version: 0 })
     await expect(store.load(all, 'b')).rejects.toMatchObject({ entity: 'b', version: 1 })
   })
 })
@@ -295,13 +292,12 @@ describe('a rule behind a snapshot', () => {
   })
 
   test('needs another snapshot when somebody has redacted an event in the old one', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
     const { state, version } = await store.load(count, 'a')
-    await store.redact('a')
+    await store.redact('a', { partial: true })
     await expect(store.load(count, 'a')).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
     await store.snapshots.save('a', { name: 'count', version, state })
     expect(await store.load(count, 'a')).toEqual({ state, version })
-    await store.delete({ entity: 'a', fact: 'f3' })
+    await store.delete({ entity: 'a', fact: 'f3' }, { partial: true })
     expect(await store.snapshots.delete('a', { name: 'count' })).toBe(1)
   })
 
@@ -318,16 +314,15 @@ describe('a rule behind a snapshot', () => {
   ])(
     '%s tells which state is lost, before and after, and taking it back saves the state',
     async (_, forget) => {
-      allowWarnings('TETRALOG_STATE_LOST')
       // The files do not tell any more what the events had.
       await store.compact()
       const whole = await store.load(count, 'a')
       expect(await forget({ dryRun: true })).toMatchObject({ events: 0, lostStates: ['a'] })
       expect(await store.load(count, 'a')).toEqual(whole)
       const append = { id: '0190163d-8694-739b-aea5-966c26f8ad91', entity: 'log', fact: 'erased' }
-      const deleted = await forget({ append })
+      const deleted = await forget({ append, partial: true })
       expect(deleted).toMatchObject({ events: 0, lostStates: ['a'] })
-      expect(await forget({ append })).toEqual(deleted)
+      expect(await forget({ append, partial: true })).toEqual(deleted)
       await expect(store.load(count, 'a')).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
       expect(await store.undelete(deleted.id)).not.toHaveProperty('lostStates')
       expect(await store.load(count, 'a')).toEqual(whole)
@@ -343,7 +338,7 @@ describe('a rule behind a snapshot', () => {
     expect(await isLoss(store.redact({ entity: 'a', fact: 'f0' }, { dryRun: true }))).toBe(true)
     expect(await isLoss(store.delete('a', { dryRun: true }))).toBe(false)
     expect(await isLoss(store.delete({ entity: 'a', fact: 'late' }))).toBe(false)
-    await store.redact('a')
+    await store.redact('a', { partial: true })
     await store.snapshots.save('a', { name: 'count', version, state })
     expect(await isLoss(store.redact('a'))).toBe(false)
     expect(await isLoss(store.redact('a', { members: ['x'] }))).toBe(false)

@@ -5,6 +5,7 @@ import type { SqlFailure } from '../../src/sql/index.js'
 import { copyOf, filesWith, gate } from '../cluster/nodes.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { forceExpiry } from '../helpers/retention.js'
 import {
   eventsOf,
   memoryStore,
@@ -28,7 +29,7 @@ async function filled() {
 }
 
 async function expire(store: Store, entity: string): Promise<void> {
-  await store.retention.set({ name: 'last', match: { entity }, maxCount: 1 })
+  await forceExpiry(store, { match: { entity }, maxCount: 1 })
 }
 
 test('tables follow the log, and go on from their checkpoint after a restart', async () => {

@@ -9,11 +9,9 @@ import {
 } from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { randomOf } from '../rpc/random.mjs'
 import { eventually } from '../server/servers.js'
-
-allowWarnings('TETRALOG_EVENTS_MISSED')
 
 const DAY = 86_400_000
 const SET = { fact: 'set' }
@@ -255,10 +253,12 @@ testOfWriter.each(KINDS)(
     await consumer.upTo()
     await store.delete('deleted')
     await store.undelete((await store.delete('undone')).id)
-    const warnings = await warningsOf('TETRALOG_TIMERS_MAY_EXPIRE', () =>
-      store.retention.set({ name: 'short', match: { entity: 'expired' }, maxAgeMs: 1000 }),
-    )
-    expect(warnings).toEqual([expect.stringMatching(/'short'.*'c'/)])
+    await store.retention.set({
+      name: 'short',
+      match: { entity: 'expired' },
+      maxAgeMs: 1000,
+      legalDeadline: true,
+    })
     await time.advance(3_600_000)
     await store.compact()
     await time.advance(DAY)
@@ -269,26 +269,6 @@ testOfWriter.each(KINDS)(
     ])
   },
 )
-
-test('consume() and create() warn only of rules that can expire their timers', async () => {
-  const store = await memoryStore()
-  await store.retention.set({ name: 'long', match: SET, maxAgeMs: 30 * DAY })
-  await store.retention.set({
-    name: 'other',
-    match: [{ fact: 'settled' }, { entity: 'sensor:*' }],
-    maxCount: 1,
-  })
-  const filter = { ...SET, entity: 'order:*' }
-  const warnings = await warningsOf('TETRALOG_TIMERS_MAY_EXPIRE', async () => {
-    await store.consume('safe', filter, () => {}, { from: 'start', due: { afterMs: 14 * DAY } })
-    await store.consume('late', filter, () => {}, { from: 'start', due: { afterMs: 31 * DAY } })
-    await store.consumers.create('any', filter, { from: 'start', ...DUE })
-  })
-  expect(warnings).toEqual([
-    expect.stringMatching(/'long'.*'late'/),
-    expect.stringMatching(/'long'.*'any'/),
-  ])
-})
 
 test('a timer that fails is retried, and holds up no other', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')

@@ -8,8 +8,6 @@ import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { counting, countSql, countsIn, memoryDatabase } from '../sql/databases.js'
 
-allowWarnings('TETRALOG_EVENTS_MISSED')
-
 const sum: Fold<number> = {
   name: 'sum',
   snapshotEvery: 1,

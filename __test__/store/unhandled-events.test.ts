@@ -8,7 +8,6 @@ import { memoryStore } from '../helpers/stores.js'
 import { nextWarning, warningsOf } from '../helpers/warnings.js'
 
 const FAILED = 'TETRALOG_HANDLER_FAILED'
-const MISSED = 'TETRALOG_EVENTS_MISSED'
 
 async function withJobs(entities = ['a', 'b', 'c']) {
   const store = await memoryStore()
@@ -66,19 +65,4 @@ test('a handler that never ends is reported', async () => {
   handlers.add(hung)
   handlers.end(quick)
   expect(await nextWarning('TETRALOG_LONG_WAIT')).toContain('at position 1,')
-})
-
-test('a subscription that resumes behind expired events warns once, unless its loop reads missed', async () => {
-  const store = await withJobs(['a', 'a', 'a'])
-  await store.retention.set({ name: 'last', match: { fact: 'job' }, maxCount: 1 })
-  const follow = (options: object, missed?: number) =>
-    warningsOf(MISSED, async () => {
-      const events = store.subscribe({ fact: 'job' }, options)
-      void events.caughtUp.then(() => events.close())
-      for await (const _ of events) if (missed) expect(events.missed).toBe(missed)
-    })
-  expect(await follow({})).toEqual([])
-  expect(await follow({ after: 0 }, 1)).toEqual([])
-  expect(await follow({ after: 0 })).toHaveLength(1)
-  expect(await follow({ after: 0 })).toEqual([])
 })

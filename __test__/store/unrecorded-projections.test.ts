@@ -1,7 +1,9 @@
 // A projection starts while the store cannot record that, and a retention rule wants to expire its events.
+
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { fromSystem } from '../../src/base/errors.js'
+import { holdMessages } from '../helpers/retention.js'
 import { embeddedContextOf, eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { warningsOf } from '../helpers/warnings.js'
@@ -38,8 +40,10 @@ test('a rule records the projection and has it saved, before it expires its even
 
 test('while that is impossible, the rule spares its events and says why', async () => {
   const { store } = await startedOnFullDisk()
-  const warnings = await warningsOf('TETRALOG_RETENTION_WAITS', () => store.retention.set(LAST))
-  expect(warnings).toContainEqual(expect.stringMatching(/'count' needs.*cannot be recorded/))
+  await store.retention.set(LAST)
+  expect(await holdMessages(store)).toContainEqual(
+    expect.stringMatching(/'count'.*cannot be recorded/),
+  )
   expect([await visible(store), await countAfterCrash(store)]).toEqual([10, 10])
 })
 
@@ -62,7 +66,9 @@ test('a rule spares the events of a running projection whose record an earlier w
   await store.project(COUNT, LAST.match).upTo()
   const { records } = embeddedContextOf(store).projections
   for (const key of [...(await records.all()).keys()]) await records.remove(key)
-  const warnings = await warningsOf('TETRALOG_RETENTION_WAITS', () => store.retention.set(LAST))
-  expect(warnings).toEqual([expect.stringMatching(/'count' needs.*call project\(\) again/)])
+  await store.retention.set(LAST)
+  expect(await holdMessages(store)).toEqual([
+    expect.stringMatching(/'count'.*call project\(\) again/),
+  ])
   expect(await visible(store)).toBe(10)
 })

@@ -3,7 +3,8 @@
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { systemTime } from '../../src/base/loop/time.js'
-import { type Expirer, RetentionRules } from '../../src/features/deletion/retention.js'
+import { RetentionRules } from '../../src/features/deletion/retention.js'
+import type { ProjectionRegistry } from '../../src/features/folds/projection-registry.js'
 import type { StoreInfo } from '../../src/log/info.js'
 import { Health } from '../../src/log/read/health.js'
 import type { Session } from '../../src/log/read/session.js'
@@ -12,7 +13,7 @@ import type { StateLog } from '../../src/log/state/state-log.js'
 import type { Effect, NewValue } from '../../src/log/writer.js'
 import { SimulatedTime } from '../../src/native/manual-time.js'
 
-const readers: Expirer = { hide: async () => 1 }
+const readers = { hide: async () => 1 } as unknown as ProjectionRegistry
 
 test('a rule that is removed while it is applied hides nothing more', async () => {
   const steps: ((hidden: number | null) => void)[] = []
@@ -65,6 +66,7 @@ test('a rule is applied each minute while files are compacted, however long that
   const native = { hasExpired: true, expire, compact, anchorRules: async () => {} }
   const value = encodeRecord({ name: 'short', match: [{}], maxAgeMs: 1 })
   const state = {
+    get: async () => encodeRecord({ until: 0 }),
     listAll: async function* () {
       yield [{ name: 'short', value }]
     },

@@ -10,6 +10,7 @@
  */
 
 const COMPACTION = 'features/consumers/compaction.ts'
+const HOLDS = 'features/deletion/holds.ts'
 const OWNERS = 'features/consumers/ownership/owners.ts'
 const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
 const REGISTRY = 'features/folds/projection-registry.ts'
@@ -103,8 +104,32 @@ export const races = [
     mode: 'embedded',
     edits: [
       [REGISTRY, 'this.#registrar.wake(1000)', 'void this.#unrecorded.delete(key)'],
-      [REGISTRY, '!records.has(hashedKeyOf(key))', 'false'],
+      [REGISTRY, 'hasBegun && !isRecorded && !isKnown', 'false'],
     ],
+  },
+  {
+    name: 'rule-passes-a-consumer',
+    workload: 'expiry',
+    mode: 'embedded',
+    edits: [[HOLDS, 'held.push({ filters, after })', '']],
+  },
+  {
+    name: 'rule-passes-a-fold-over-an-entity',
+    workload: 'commands',
+    mode: 'embedded',
+    edits: [[HOLDS, 'await step.expiry.spareLasting(specOf(need))', 'void need']],
+  },
+  {
+    name: 'rule-passes-a-command-over-a-query',
+    workload: 'commands',
+    mode: 'embedded',
+    edits: [[HOLDS, 'await spare(step, [filterOf(need)], -1)', 'void need']],
+  },
+  {
+    name: 'projection-keeps-deleted-events',
+    workload: 'commands',
+    mode: 'embedded',
+    edits: [['features/folds/projection.ts', 'if (!isOver()) this.#startRebuild()', '']],
   },
   {
     name: 'starting-owner-keeps-a-message',

@@ -26,6 +26,8 @@ export const TIMEOUTS = {
   projectionReply: 5000,
   /** The longest time that a node stops applying its journal, so that its projections can apply events before they expire. */
   projectionCatchUp: 30_000,
+  /** How long the first use of a fold waits for its record. A load must answer even if the writer does not. */
+  needRecord: 1000,
   /** How long a call with `durability: 'bucket'` waits for its upload. */
   confirmation: 30_000,
   /** How long `problems()` waits for the writer. The consumers and the vault get twice as long. */

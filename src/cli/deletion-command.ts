@@ -62,7 +62,7 @@ export async function runDeletionCommand(
     )
     const text = `${counted(found.events, 'event', 'events')} ${phraseFor(found, variant.found)}`
     await terminal.result(
-      text + lostStates(found) + (found.partialTables ? ". It needs '--partial'" : ''),
+      text + lostStates(found) + (lostStates(found) ? ". It needs '--partial'" : ''),
       found,
     )
     return

@@ -106,7 +106,7 @@ export function connect<Events extends EventType = AnyEvents>(
       new ClientSubscription(
         transport,
         encodeMatch(match, 'filter'),
-        windowOf(start, ['from', 'after', 'signal', 'decrypt']),
+        windowOf(start, ['from', 'after', 'partial', 'signal', 'decrypt']),
       ),
     async latest(given: unknown) {
       const events = await latestOf(transport, listOf(given).map(checkName))

@@ -2,6 +2,7 @@
 // neither gaps nor duplicates.
 import { invalidArgument } from '../base/coded-error.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
+import { EVENTS_MISSED, MissedCheck } from '../base/missed-check.js'
 import type { Checkpoint, RecordedEvent, SubscribeOptions, Subscription } from '../types/index.js'
 import { eventOf } from './decode.js'
 import type { RawJson } from './encode.js'
@@ -47,6 +48,7 @@ export class ClientSubscription extends Unproxied implements Subscription {
     fellBehind: new Set(),
   }
   readonly #transport: HttpTransport
+  readonly #missedCheck: MissedCheck
   #token: CallToken | undefined
   #settle!: { resolve(): void; reject(error: unknown): void }
   /** How far the caller has read. It is a position until the server has sent a checkpoint. */
@@ -62,7 +64,7 @@ export class ClientSubscription extends Unproxied implements Subscription {
   constructor(
     transport: HttpTransport,
     match: RawJson,
-    { signal, decrypt, ...start }: SubscribeOptions & DecryptOption,
+    { signal, decrypt, partial = false, ...start }: SubscribeOptions & DecryptOption,
   ) {
     super()
     this.#transport = transport
@@ -76,6 +78,7 @@ export class ClientSubscription extends Unproxied implements Subscription {
     onAbort(signal, this.#abort)
     if (signal?.aborted) this.#abort()
     const isNow = start.from === 'now' && start.after === undefined
+    this.#missedCheck = new MissedCheck(partial, !isNow && this.position < 0)
     this.#batches = this.#receive(match, isNow ? this.#findHead() : start, decrypt)
   }
 
@@ -181,8 +184,16 @@ export class ClientSubscription extends Unproxied implements Subscription {
     try {
       throwIfAborted(this.#ending.signal)
       if (this.#batch?.live) this.#noteLive(true)
-      this.#batch = (await this.#batches.next()).value as Batch
+      const batch = (await this.#batches.next()).value as Batch
       throwIfAborted(this.#ending.signal)
+      if (this.#missedCheck.refuses(batch.missed, batch.live))
+        throw errorOf({
+          code: 'ERR_HISTORY_HIDDEN',
+          detail: EVENTS_MISSED,
+          entity: '',
+          version: -1,
+        })
+      this.#batch = batch
       this.#taken = 0
       this.missed += this.#batch.missed
       if (!this.#batch.live) this.#noteLive(false)

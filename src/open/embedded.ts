@@ -25,6 +25,7 @@ import type { OwnProjection, StoreContext } from '../log/context.js'
 import { DecisionLocks } from '../log/decision-locks.js'
 import { Deduplication } from '../log/deduplication.js'
 import { StoreInfo } from '../log/info.js'
+import { Needs } from '../log/needs.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { Session } from '../log/read/session.js'
 import { upcastRenameCheck } from '../log/read/upcast-renames.js'
@@ -47,6 +48,7 @@ import { runWithProgress } from '../native/progress.js'
 import { beginBackup } from './bucket/backup.js'
 import { openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
+import { hasEarlierFormat } from './format.js'
 import { ownWriter } from './handlers.js'
 import { joinCluster, openNodeEngine } from './node.js'
 import type { EngineOptions, OpenOptions } from './options.js'
@@ -72,6 +74,7 @@ export async function openDirectory(
   options: Omit<OpenOptions, 'shared'>,
 ): Promise<EmbeddedContext> {
   const { node, signal } = options
+  const isUpgrade = !options.readOnly && (await hasEarlierFormat(path))
   const context = await openOwn(options, path, options, systemTime, (opening, onOutcomes) =>
     node === undefined
       ? openFiles(path, options, opening, onOutcomes)
@@ -81,6 +84,7 @@ export async function openDirectory(
   if (!options.readOnly) await beginBackup(context, options.bucket, signal)
   if (node !== undefined) await becomeNode(context, node, options)
   if (!options.readOnly) await context.declaration.recover()
+  if (isUpgrade) await context.retention.noteUpgrade()
   return context
 }
 
@@ -130,13 +134,16 @@ export function newContext(
 ) {
   const shutdown = new ShutdownSteps()
   const durability = new BucketDurability({ writer, shutdown, info }, bucketLevel)
+  const needs = new Needs({ writer, info, shutdown })
   queue.durability = durability
+  queue.needs = needs
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
   queue.hasUpcast = session.hasUpcast
   if (session.hasUpcast) queue.declarations.onFilters = upcastRenameCheck(weakRef(session))
   return {
     durability,
+    needs,
     openedAt: dateNow(),
     decisionLocks: new DecisionLocks(),
     contention: new Contention(),

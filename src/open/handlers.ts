@@ -1,6 +1,7 @@
 // Binds each declared writer call to its handler. A call runs entirely in the writer's thread, because the locks are
 // there. Shared and connected stores send the same calls over RPC.
 
+import { messageOf } from '../base/describe.js'
 import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
 import { FORWARD, REMOVE_NODE } from '../cluster/calls.js'
@@ -28,11 +29,12 @@ import { runProjection } from '../features/folds/run-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
-import { writerReport } from '../features/problems/of-writer.js'
+import { unknown, writerReport } from '../features/problems/of-writer.js'
 import { setValues } from '../features/snapshots/set-values.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import { withoutBucket } from '../log/bucket-durability.js'
 import * as logCalls from '../log/calls.js'
+import { NOTE_NEED } from '../log/needs.js'
 import { appendAsWriter } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
 import { withTree } from '../log/proofs/tree.js'
@@ -123,10 +125,15 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
     return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
-  handle(logCalls.WRITER_PROBLEMS, async (context) => ({
-    ...(await writerReport(context, context.cluster?.problems())),
-    bucket: context.bucket?.stats(),
-  })),
+  handle(logCalls.WRITER_PROBLEMS, async (context) => {
+    const report = await writerReport(context, context.cluster?.problems())
+    const held = await context.retention
+      .problems()
+      .catch((error: unknown) => [
+        unknown('retention', `The retention rules could not be checked. ${messageOf(error)}`),
+      ])
+    return { ...report, problems: [...report.problems, ...held], bucket: context.bucket?.stats() }
+  }),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
   handleOnce(REMOVE_NODE, (context, id, effect) =>
     removeNodeHere(clusterOf(context).members, id, effect),
@@ -198,6 +205,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(deletionCalls.DELETE_RULE, ({ retention }, name, effect) =>
     retention.delete(name, effect),
   ),
+  handleOnce(deletionCalls.RELEASE_HOLD, ({ retention }, name, effect) =>
+    retention.release(name, effect),
+  ),
+  handle(NOTE_NEED, ({ retention }, need) => retention.holds.needs.add(need)),
 
   handleOnce(indexCalls.DECLARE_INDEX, async (context, index, effect) => {
     await catchUpIfPossible(context.cluster)
@@ -223,8 +234,10 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(foldCalls.REFUSE_LOST_STATE, async ({ projections, info }, { key, hasState }) => {
     const loss = await projections.lossOf(key, hasState)
     if (loss !== undefined) throw loss
-    return projections.records.otherKeyOf(key, info.readOnly)
+    return projections.records.projectionKeyOf(key, info.readOnly)
   }),
+  // The server answers this for limited tokens. Other callers count all purged events.
+  handle(foldCalls.MAY_OWN_PURGED, async () => false),
 
   handle(consumerCalls.HOLD_CONSUMER, consumers.hold),
   handle(consumerCalls.SAVE_CONSUMER, consumers.save),

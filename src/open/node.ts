@@ -2,7 +2,7 @@
 // store.
 
 import { existsSync, statSync } from 'node:fs'
-import { open as openFile, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
 import type { Integrity } from '../base/integrity.js'
@@ -29,11 +29,11 @@ import { TimeoutJournal } from '../cluster/timeout-journal.js'
 import type { Info } from '../log/info.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { NativeNode, NativeOpening, NativeStore, OnOutcomes } from '../native/binding.js'
-import { STORE_FORMAT } from '../native/layouts.js'
 import { type ProgressOptions, runWithProgress } from '../native/progress.js'
 import type { Journal } from '../types/index.js'
 import { type DirectoryOptions, openFiles } from './bucket/cold.js'
 import type { EmbeddedContext } from './context.js'
+import { hasEarlierFormat } from './format.js'
 import { settings } from './options.js'
 
 /**
@@ -51,16 +51,6 @@ const PROGRESS_MS = 100
 function hasNoStore(path: string): boolean {
   const has = (name: string): boolean => existsSync(join(path, name))
   return !has('MANIFEST') && !(has('segments') && ['HEAD', NODE_FILE, 'UNFINISHED'].some(has))
-}
-
-/** Whether opening the store for writing will upgrade its format. The engine reports a manifest that is unreadable. */
-async function hasEarlierFormat(path: string): Promise<boolean> {
-  const file = await openFile(join(path, 'MANIFEST')).catch(() => undefined)
-  const { at, newest } = STORE_FORMAT
-  const start = Buffer.alloc(at + 4)
-  const read = await file?.read(start).catch(() => undefined)
-  await file?.close()
-  return read?.bytesRead === start.length && start.readUInt32LE(at) < newest
 }
 
 /**

@@ -23,8 +23,8 @@ export interface DeleteOptions {
    */
   readonly archive?: string | URL | undefined
   /**
-   * Goes ahead although a SQL projection then has to replay an entity without its expired events. Without this option,
-   * such a call rejects with `ERR_HISTORY_HIDDEN`, because the rows may be the only record of those events.
+   * Goes ahead although a saved state or the rows of a SQL projection are the only record of expired events, and cannot
+   * be rebuilt. Without this option, such a call rejects with `ERR_HISTORY_HIDDEN`.
    */
   readonly partial?: boolean | undefined
   /** Reports what would be hidden and which states would be lost, and changes nothing. */
@@ -137,12 +137,18 @@ export interface RetentionRule<E extends EventType = EventType> {
    * `maxCount`, all such events expire.
    */
   readonly behindSnapshot?: string | undefined
+  /**
+   * Says that events must not be kept for longer than `maxAgeMs`, so they expire even if a consumer, projection or fold
+   * still needs them. It cannot be combined with `maxCount` or `behindSnapshot`. Default: `false`.
+   */
+  readonly legalDeadline?: boolean | undefined
 }
 
 /**
  * Manages retention rules, which permanently expire events by age or count, and free their disk space. A rule is
- * applied when you set it, and then periodically while the store is open for writing. `docs/reference/deletion.md`
- * describes the schedule, and the effect on saved states.
+ * applied when you set it, and then periodically while the store is open for writing. It keeps the events that a
+ * consumer, projection, fold or condition still needs, and {@link Store.problems} then names that hold.
+ * `docs/reference/deletion.md` has the details.
  *
  * @example
  * ```ts
@@ -154,7 +160,7 @@ export interface RetentionRule<E extends EventType = EventType> {
  * ```
  */
 export interface Retention<Events extends EventType = AnyEvents> {
-  /** Counts the events that a rule would expire now, without setting it. This does not work with `readOnly`. */
+  /** Counts the events that are due to expire by a rule, held or not, without setting it. This does not work with `readOnly`. */
   set(
     rule: RetentionRule<StoreEvents<Events>>,
     options: { readonly dryRun: true },
@@ -179,4 +185,12 @@ export interface Retention<Events extends EventType = AnyEvents> {
   list(): Reading<RetentionRule>
   /** Removes a rule, and returns whether it existed. Events that it has expired stay hidden. */
   delete(name: string): Promise<boolean>
+  /**
+   * Lets rules expire the events that a fold, a condition or a stopped projection was keeping, and applies them. Pass the
+   * `name` of a `RETENTION_HELD` entry of {@link Store.problems}. Returns whether there was such a hold.
+   *
+   * Releasing a projection removes its saved state. A fold that is still in use holds again once its program has
+   * restarted. A consumer or SQL projection is released by {@link Consumers.delete} instead.
+   */
+  release(name: string): Promise<boolean>
 }

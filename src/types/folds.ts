@@ -53,8 +53,8 @@ export interface Fold<S, E extends EventType = EventType> {
    */
   readonly apply: Reducer<S, RecordedEvent<E>>
   /**
-   * The facts that the state depends on. Other events are not read, and retention rules for other facts do not affect
-   * the fold. List them if the entity has many unrelated events, or if any of its events can expire. Default: all
+   * The facts that the state depends on. Other events are not read, and the fold keeps no retention rule from expiring
+   * them. List them if the entity has many unrelated events, or if any of its events can expire. Default: all
    * facts.
    */
   readonly facts?: readonly E['fact'][] | undefined
@@ -111,8 +111,8 @@ export interface LoadOptions {
   readonly asOf?: number | Date | undefined
   /**
    * Builds the state from the remaining events if others have expired or were lost, and no snapshot includes them. Such
-   * a state is saved only if you pass the result to {@link Snapshots.save}. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. The option also
-   * silences `TETRALOG_FOLD_PARTIAL`, whose states are saved as usual. Default: `false`.
+   * a state is saved only if you pass the result to {@link Snapshots.save}. Without this option, the call rejects with `ERR_HISTORY_HIDDEN`. With it,
+   * retention rules do not keep events for this call. Default: `false`.
    */
   readonly partial?: boolean | undefined
 }
@@ -359,7 +359,7 @@ export interface ProjectOptions {
   readonly signal?: AbortSignal | undefined
   /**
    * Rebuilds the state from the remaining events if others have expired or were lost. Without this option, the
-   * projection stops with `ERR_HISTORY_HIDDEN`, or warns if its fold has no name. Default: `false`.
+   * projection stops with `ERR_HISTORY_HIDDEN`. Default: `false`.
    */
   readonly partial?: boolean | undefined
   /**
@@ -381,8 +381,8 @@ export interface Projection<S> extends AsyncDisposable {
   /** The state includes every matching event up to this position. -1 is the start of the log. */
   readonly position: number
   /**
-   * The number of matching events that expired or were lost before the projection reached them, since it started in
-   * this process. It includes the events that it skipped because they cannot be decrypted.
+   * The number of matching events that the projection has skipped since it started in this process: those that cannot be
+   * decrypted and, with `partial`, those that expired or were lost before it reached them.
    */
   readonly missed: number
   /** Whether the state included every stored event when the projection last checked the log. */

@@ -11,6 +11,11 @@ export interface SubscribeOptions {
   readonly from?: 'start' | 'now' | number | undefined
   /** The position or checkpoint of the last event that you handled. -1 and `''` start at the oldest event. */
   readonly after?: number | Checkpoint | undefined
+  /**
+   * Skips events that have expired or were lost, and counts them in `missed`. Without this option, the loop throws
+   * `ERR_HISTORY_HIDDEN` instead, unless it began at the start of the log and has not caught up yet. Default: `false`.
+   */
+  readonly partial?: boolean | undefined
   /** Aborting it ends the subscription, and its loop throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined
 }
@@ -27,6 +32,7 @@ export interface SubscribeOptions {
  *
  * - `ERR_POSITION_AHEAD` if the starting position is beyond the head.
  * - `ERR_CHECKPOINT_DIVERGED` if the log has a different event at the starting checkpoint.
+ * - `ERR_HISTORY_HIDDEN` if it would skip expired events: see {@link SubscribeOptions.partial}.
  * - `ERR_CORRUPT` when it reaches damage, and `ERR_FORMAT` after the store is repaired.
  * - `signal.reason` when its signal is aborted.
  */

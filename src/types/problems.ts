@@ -21,6 +21,7 @@
  * - `PROJECTION_FAILING`: a SQL projection is retrying, or has waited long for its database.
  * - `PROJECTION_OUTDATED`: the tables of a SQL projection differ from the log, as after a deletion that they could not
  *   follow.
+ * - `RETENTION_HELD`: a retention rule keeps events that are due to expire, because something still needs them.
  * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
  * - `UNKNOWN`: this process cannot check some part of the store.
  */
@@ -40,6 +41,7 @@ export type ProblemCode =
   | 'PROJECTION_STOPPED'
   | 'PROJECTION_FAILING'
   | 'PROJECTION_OUTDATED'
+  | 'RETENTION_HELD'
   | 'TASK_FAILING'
   | 'UNKNOWN'
 
@@ -49,6 +51,6 @@ export interface Problem {
   readonly code: ProblemCode
   /** What is wrong, and what to do. It quotes no decrypted data. */
   readonly message: string
-  /** The consumer or projection that has the problem. For `UNKNOWN`, it is the part that was not checked. */
+  /** The consumer or projection that has the problem. For `RETENTION_HELD`, it is the hold, and for `UNKNOWN` the part that was not checked. */
   readonly name?: string
 }

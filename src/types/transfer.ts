@@ -86,6 +86,11 @@ export interface ExportOptions<E extends EventType = EventType> extends Transfer
   /** Exports only the events that match these filters or this query. Default: all events. */
   readonly match?: Match<E> | undefined
   /**
+   * Exports the remaining events if others that match have expired or were lost. Without this option, the call rejects
+   * with `ERR_HISTORY_HIDDEN`, because the file cannot show the loss. A subject's export does not need it. Default: `false`.
+   */
+  readonly partial?: boolean | undefined
+  /**
    * Exports one person's data, decrypted: the events encrypted for this subject, the subject's older unencrypted events
    * of personal facts, and the other events of the entity with the subject's name. Requires the store's option `encryption`.
    *

@@ -1,5 +1,12 @@
 // Commands, snapshots, projections and subscriptions, beside deletions, retention and compactions.
-import { type Fold, type RecordedEvent, type Store, uuidFrom } from '../../../index.js'
+import {
+  type Fold,
+  type Projection,
+  type RecordedEvent,
+  type Store,
+  uuidFrom,
+} from '../../../index.js'
+import { contextOf } from '../../../src/store.js'
 import type { Machine, Mode } from '../machines.js'
 import { chance, pick, spread } from '../random.js'
 import { fail, note, remark, sim, sleep } from '../scheduler.js'
@@ -34,7 +41,7 @@ class CommandRun {
     ...{ accounts: namesOf('account'), notes: namesOf('note') },
     ...{ deposits: chance(0.6), claims: chance(0.6), writes: chance(0.6), projects: chance(0.6) },
     ...{ expires: chance(0.6), compacts: chance(0.6), undeletes: chance(0.6) },
-    ...{ subscribes: chance(0.6), projectsOnFullDisk: chance(0.5) },
+    ...{ subscribes: chance(0.6), projectsOnFullDisk: chance(0.5), threatens: chance(0.5) },
   }
   readonly #history = foldOf('history')
   readonly #listing = foldOf('listing')
@@ -47,6 +54,8 @@ class CommandRun {
   readonly #received: number[][] = []
   /** A fact that never expires. */
   readonly #followed = { fact: this.#mix.expires ? 'claimed' : 'deposited' }
+  /** A projection for each store, which keeps running while its events are deleted. */
+  readonly #standing = new Map<Store, Projection<string[]>>()
   #marks = 0
   /** `count` grows when a deletion or undeletion begins or ends, and `open` counts those without a result. */
   readonly #changes = { count: 0, open: 0 }
@@ -71,6 +80,7 @@ class CommandRun {
     if (mix.writes) world.repeat(operateMs, () => this.#remove(store))
     if (mix.compacts) world.repeat(3 * operateMs, () => this.#purging.compact(store, machine))
     if (mix.expires) world.repeat(2 * operateMs, () => this.#setRule(store))
+    if (mix.threatens) world.repeat(2 * operateMs, () => this.#threaten(store))
     if (mix.projects) world.repeat(200, () => this.#projectAndPause(store))
     if (mix.subscribes) void this.#subscribe(store)
   }
@@ -111,7 +121,8 @@ class CommandRun {
         ? []
         : { entity, fact: 'claimed', tags: [name], payload: { mark: name } }
     }
-    const call = () => store.execute(this.#listing, [{ tags: { any: [name] } }], decide)
+    const call = () =>
+      store.execute(this.#listing, [{ fact: 'claimed', tags: { any: [name] } }], decide)
     return this.world.attempt(`claim ${name}`, call, isConflict)
   }
 
@@ -152,7 +163,7 @@ class CommandRun {
   }
 
   #compareOne(store: Store): Promise<unknown> {
-    const what = pick([pick(this.#mix.notes), 'query', 'projection'])
+    const what = pick([pick(this.#mix.notes), 'query', 'projection', 'standing'])
     return this.world.attempt(`compare ${what}`, () => this.#compare(store, what))
   }
 
@@ -182,8 +193,40 @@ class CommandRun {
       await projection.upTo()
       return [projection.state, await upTo(projection.position)]
     }
+    if (what === 'standing') {
+      const projection = this.#standingIn(store)
+      await projection.upTo()
+      return [projection.state, await upTo(projection.position)]
+    }
     const { state, version } = await store.load(this.#history, what)
     return [state, (await store.stream(what).toArray()).filter((one) => one.version <= version)]
+  }
+
+  #standingIn(store: Store): Projection<string[]> {
+    let projection = this.#standing.get(store)
+    if (projection === undefined) {
+      projection = store.project({ ...this.#totals, name: pick([undefined, 'standing']) }, NOTES)
+      this.#standing.set(store, projection)
+      projection.stopped.catch(() => this.#standing.delete(store))
+    }
+    return projection
+  }
+
+  /**
+   * Sets rules that would destroy the accounts and the claims, which their folds must prevent. A call that fails for
+   * expired events then ends the run. A fold holds for good only once its record is stored, so this waits for that.
+   */
+  #threaten(store: Store): Promise<unknown> {
+    return this.world.attempt('threat', async () => {
+      let records = ''
+      for await (const page of contextOf(store, 'load').state.list('model', 'need'))
+        records += page.map(({ name }) => name).join()
+      if (records.includes('account:') && (this.#hasProjected || !this.#mix.projects))
+        await store.retention.set({ name: 'few', match: ACCOUNTS, maxCount: pick([1, 2]) })
+      const maxAgeMs = pick([100, 200])
+      if (records.includes('claimed'))
+        await store.retention.set({ name: 'brief', match: { fact: 'claimed' }, maxAgeMs })
+    })
   }
 
   async #setRule(store: Store): Promise<void> {
@@ -221,7 +264,8 @@ class CommandRun {
   async #checkStore(store: Store): Promise<string> {
     const mix = this.#mix
     await store.sync()
-    for (const what of [...mix.notes, 'query', 'projection']) await this.#compare(store, what)
+    for (const what of [...mix.notes, 'query', 'projection', 'standing'])
+      await this.#compare(store, what)
     const marks: string[] = []
     for (const entity of mix.accounts)
       marks.push(...(await store.load(this.#history, entity)).state)

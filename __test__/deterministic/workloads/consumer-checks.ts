@@ -88,6 +88,17 @@ class Checks {
     }
   }
 
+  /** Only a legal deadline may take an event from a consumer. */
+  noneExpired(): void {
+    const { model } = this.#run
+    for (const position of model.expired) {
+      const event = model.at(position)
+      if (event.fact !== this.#consumer.fact || isHandled(event)) continue
+      if (!model.mayBeSkipped(this.#consumer, event))
+        fail('an event expires before it is handled', `${this.#consumer.name} ${position}`)
+    }
+  }
+
   async missed(): Promise<void> {
     const { model, mix } = this.#run
     await this.#retryAll()
@@ -134,7 +145,7 @@ class Checks {
 /** Reads the log, and checks that it has every acknowledged event that was not removed. */
 async function visibleEvents({ world, model, mix }: ConsumerRun): Promise<ModelEvent[]> {
   const { rule } = mix
-  if (rule) await world.check('rule', (store) => store.retention.delete(rule.name))
+  if (rule) await world.check('rule', (store) => store.retention.delete('recent'))
   const visible = await world.check('read', async (store) => {
     await store.sync()
     return (await store.all().toArray()).map((event) => model.at(event.position, event))
@@ -158,7 +169,8 @@ export async function checkConsumers(run: ConsumerRun): Promise<void> {
   const visible = await visibleEvents(run)
   const all = consumers.map((consumer) => new Checks(run, consumer, visible))
   for (const checks of all) await checks.handledOrParked()
-  for (const checks of run.mix.rule ? all : []) await checks.missed()
+  for (const checks of run.mix.rule === 'count' ? all : []) checks.noneExpired()
+  for (const checks of run.mix.rule === 'deadline' ? all : []) await checks.missed()
   for (const checks of all) await checks.counts()
   await world.check('compact', (store, machine) => purging.compact(store, machine))
   for (const checks of all) await checks.counts()

@@ -50,10 +50,7 @@ function mixOf(focus: Focus) {
       effect: pick([0, 0, 0.3]),
     },
     removals: removals.filter((how) => chance(0.5) && (focus !== 'expiry' || !/delete/.test(how))),
-    rule:
-      focus === 'expiry'
-        ? { name: 'recent', match: { entity: 'user:*' }, maxCount: pick([1, 3]) }
-        : undefined,
+    rule: focus === 'expiry' ? pick(['count', 'count', 'deadline'] as const) : undefined,
     compacts: chance(isAimed ? 0.7 : 0.5),
     // Each start has another order, as in deployments and rollbacks. The model cannot follow a skip through that.
     reorders,
@@ -102,6 +99,7 @@ export class ConsumerRun {
   readonly consumers: ModelConsumer[]
   readonly model: ConsumerModel
   readonly purging: Purging
+  readonly #started = new Set<ModelConsumer>()
   #appended = 0
   #outages = 0
   #operator: Process | undefined
@@ -124,8 +122,19 @@ export class ConsumerRun {
     if (mix.removals.length > 0) world.repeat(operateMs, () => this.#remove(store))
     if (mix.compacts) world.repeat(3 * operateMs, () => this.purging.compact(store, machine))
     if (mix.unparks) world.repeat(operateMs, () => this.#unpark(store))
-    if (rule)
-      world.repeat(2 * operateMs, () => world.attempt('rule', () => store.retention.set(rule)))
+    if (rule) world.repeat(2 * operateMs, () => this.#setRule(store))
+  }
+
+  /** Sets the rule with varying limits, because an unchanged one is not applied again. */
+  async #setRule(store: Store): Promise<void> {
+    // A consumer holds its events only once it exists.
+    if (this.#started.size < this.consumers.length) return
+    const limits =
+      this.mix.rule === 'count'
+        ? { maxCount: pick([1, 2, 3]) }
+        : { maxAgeMs: pick([300, 600, 1500]), legalDeadline: true }
+    const rule = { name: 'recent', match: { entity: 'user:*' }, ...limits }
+    await this.world.attempt('rule', () => store.retention.set(rule))
   }
 
   async #consume(store: Store, machine: Machine, own: ModelConsumer): Promise<void> {
@@ -145,6 +154,7 @@ export class ConsumerRun {
       const consumer = (await world.attempt(`consume ${name}`, consume))?.value
       if (!consumer) continue
       open.set(machine, { consumer, process })
+      if (consumer.active) this.#started.add(own)
       // A last save may fail, but nothing else may stop a consumer.
       consumer.stopped.catch((error: Failure) => {
         const isClosed = process.isClosing || open.get(machine)?.consumer !== consumer

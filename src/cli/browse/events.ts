@@ -56,7 +56,7 @@ export class EventList extends List<Row> implements BrowserPage {
   /** Calls back whenever there are new events, until the view is closed. */
   async follow(changed: () => void): Promise<void> {
     const { signal } = this.#stop
-    const subscription = this.#store.subscribe(this.#match, { from: 'now', signal })
+    const subscription = this.#store.subscribe(this.#match, { from: 'now', partial: true, signal })
     for await (const _ of subscription.batches()) {
       await this.refresh()
       changed()

@@ -13,7 +13,10 @@ export const deleteCommand = command({
       value: 'FILE',
       help: 'export the events to FILE before deleting them',
     },
-    partial: { type: 'boolean', help: 'go ahead although SQL tables then lack expired events' },
+    partial: {
+      type: 'boolean',
+      help: 'go ahead although states or tables then lack expired events',
+    },
     yes: { type: 'boolean', short: 'y', help: 'delete the events, instead of only counting them' },
     list: { type: 'boolean', help: 'list the deletions in force, and who made them' },
     undo: { type: 'string', value: 'ID', help: 'undo a deletion that is not yet compacted' },

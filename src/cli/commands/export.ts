@@ -7,7 +7,12 @@ import { counted } from '../terminal.js'
 export const exportCommand = command({
   summary: 'write events to a file, or to standard output',
   usage: 'DIR [FILE]',
-  options: { ...FILTERS, format: FORMAT, ...STORE },
+  options: {
+    ...FILTERS,
+    format: FORMAT,
+    partial: { type: 'boolean', help: 'export the remaining events if others have expired' },
+    ...STORE,
+  },
   examples: [
     'tetralog export data events.ndjson',
     "tetralog export data acme.ndjson.zst --scope 'org:acme/*'",
@@ -20,7 +25,8 @@ if its name ends in '.zst' or '.gz'. An existing file is replaced only when the 
     const { args, values, terminal, signal } = call
     const [, file = '-'] = args
     const target = file === '-' ? terminal.output() : file
-    const options = { match: filterOf(values), format: formatOf(values.format), signal }
+    const { partial } = values
+    const options = { match: filterOf(values), format: formatOf(values.format), partial, signal }
     await withReader(call, async (store) => {
       const { events } = await store.export(target, { ...options, onProgress: terminal.progress })
       if (file !== '-') terminal.note(`${counted(events, 'event is', 'events are')} in ${file}`)

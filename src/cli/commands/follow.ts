@@ -9,6 +9,7 @@ export const follow = command({
   options: {
     ...FILTERS,
     after: AFTER,
+    partial: { type: 'boolean', help: 'skip events that have expired, instead of failing' },
     ...OUTPUT,
     ...STORE,
   },
@@ -26,7 +27,8 @@ as it takes, and misses no event.`,
     terminal.stopWhenOutputCloses()
     await withReader(call, async (store) => {
       const writer = new EventWriter(terminal)
-      for await (const events of store.subscribe(filter, { ...start, signal }).batches()) {
+      const options = { ...start, partial: values.partial, signal }
+      for await (const events of store.subscribe(filter, options).batches()) {
         for (const event of events) await writer.add(event)
         await writer.flush()
       }

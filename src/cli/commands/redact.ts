@@ -29,7 +29,10 @@ export const redact = command({
       value: 'FILE',
       help: 'export the events to FILE before redacting them',
     },
-    partial: { type: 'boolean', help: 'go ahead although SQL tables then lack expired events' },
+    partial: {
+      type: 'boolean',
+      help: 'go ahead although states or tables then lack expired events',
+    },
     yes: { type: 'boolean', short: 'y', help: 'redact the events, instead of only counting them' },
     list: { type: 'boolean', help: 'list the redactions in force, and who made them' },
     undo: { type: 'string', value: 'ID', help: 'undo a redaction that is not yet compacted' },

@@ -30,7 +30,6 @@ import { consumerName, consumerOptions, handlerOf } from './options.js'
 import { Worker } from './pull/worker.js'
 import { newOwner, pinnedStart } from './run/start.js'
 import { readRecord } from './state/records.js'
-import { warnOfRules } from './timer-expiry.js'
 
 /** Validates the arguments, and resolves once the consumer is running or on standby. */
 export async function consume(
@@ -68,7 +67,6 @@ export async function consume(
     const start =
       session.isRemote && resolved !== undefined ? await pinnedStart(context, resolved) : resolved
     if (match === undefined) refuseWithoutFilter(name, await readRecord(context.state, name))
-    await warnOfRules(context, name, { filters, due: options.due })
     const owner = newOwner()
     const job = { context, name, filters, handler, newestDelivery, options, start, owner }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)

@@ -157,10 +157,9 @@ export function reset(
     // The id makes a repeated call append no second event.
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
-    const hasCaughtUp = positionOf(after) >= context.session.native.newest()
     const owner = context.owners.revoked(name, old?.owner)
     // The new `since` invalidates all records of waiting keys at once.
-    const record = encodeConsumer({ after, hasCaughtUp, order, filters, due, since, pull, owner })
+    const record = encodeConsumer({ after, order, filters, due, since, pull, owner })
     await effect
       .commit(
         valuesOf(name, { record, dependsOn: await readHead(context.session) }),

@@ -123,3 +123,11 @@ export const DELETE_RULE: CallDeclaration<string, boolean> = {
   action: 'retention.delete()',
   decides: true,
 }
+
+/** Takes the name of a hold, as `problems()` lists it. */
+export const RELEASE_HOLD: CallDeclaration<string, boolean> = {
+  ...ADMIN_WRITE,
+  name: 'releaseHold',
+  action: 'retention.release()',
+  decides: true,
+}

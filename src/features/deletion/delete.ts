@@ -35,15 +35,15 @@ import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
 import { planRemoval, replayRefused, withNotes } from '../external-projections/deletion-notes.js'
 import { listTables, type TablesRecord } from '../external-projections/records.js'
+import { refreshProjections } from '../folds/deletion-watch.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
 import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
 import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
 import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
-import { reportLosses } from './loss-warning.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
-import { type DeletedWithRisk, withLostStates } from './lost-states.js'
+import { type DeletedWithRisk, refuseLosses, withLostStates } from './lost-states.js'
 import { warnOfMissedMembers } from './missed-members.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 
@@ -174,7 +174,7 @@ async function hide(
     }
     session.refuseIfClosed()
     const deleted = await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
-    reportLosses(context, deleted, dryRun)
+    refreshProjections(context)
     return deleted
   }
   const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> =>
@@ -188,7 +188,13 @@ async function hide(
     const asOf = await order.run(positionOf, { signal })
     await refuseExisting(archive)
     const resolved = await resolve(asOf)
-    const ndjson = { format: 'ndjson', filters: resolved, signal, onProgress: undefined } as const
+    const ndjson = {
+      format: 'ndjson',
+      filters: resolved,
+      partial: true,
+      signal,
+      onProgress: undefined,
+    } as const
     await exportEvents(context, archive, ndjson, asOf)
     const removeArchived = (): Promise<Deleted> => {
       refuseOtherLog()
@@ -216,6 +222,8 @@ export async function deleteHere(
   signal?.throwIfAborted()
   const { history } = context.queue.declarations
   if (stored === null && !dryRun) refusePlaintext(append, history, addon)
+  if (stored === null && !dryRun && !partial && addon.hasExpired)
+    refuseLosses(await dryRunHere(context, removal, { signal }))
   let read: ReturnType<typeof addon.read> | undefined
   const newRead = () => {
     signal?.throwIfAborted()
@@ -264,13 +272,12 @@ export function dryRunHere(
 }
 
 /** Reverses a deletion or redaction. */
-export async function undeleteEvents(
-  { path, order, writer, durability }: StoreContext,
-  id: unknown,
-): Promise<Deleted> {
+export async function undeleteEvents(context: StoreContext, id: unknown): Promise<Deleted> {
+  const { path, order, writer, durability } = context
   const bytes = uuidBytes(id)
+  const undelete = () => writer.call(UNDELETE, bytes).finally(() => refreshProjections(context))
   return traced(channels.deletion, { path, kind: 'undelete' }, () =>
-    durability.afterChange(() => order.run(() => writer.call(UNDELETE, bytes))),
+    durability.afterChange(() => order.run(undelete)),
   )
 }
 

@@ -1,5 +1,6 @@
 // Finds the entities whose state a deletion destroys. That happens when a snapshot is the only record of expired
 // events, and also contains deleted ones, so that it can be neither used nor rebuilt.
+import { coded } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import { listSavedStates, statesOf } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
@@ -27,6 +28,19 @@ export async function withLostStates(
   if (atRisk.length > 0) await context.state.settled()
   for (const one of atRisk) if (await isLost(context, one, dryRun)) lostStates.push(one.entity)
   return lostStates.length === 0 ? deleted : { ...deleted, lostStates }
+}
+
+/** Refuses a deletion whose dry run has found that it destroys states. */
+export function refuseLosses({ lostStates = [], lostReadModels = [] }: Deleted): void {
+  // Entities are only counted, because their names may be personal data.
+  const { length } = lostStates
+  const owners = lostReadModels.map((name) => `the projection '${name}'`)
+  if (length > 0) owners.unshift(length === 1 ? '1 entity' : `${length} entities`)
+  if (owners.length === 0) return
+  const message = `Nothing was removed, because that would destroy the saved state of ${owners.join(' and ')}, which is the only record of expired events. A dry run lists them. To accept the loss, pass partial: true (--partial).`
+  throw Object.assign(coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 }), {
+    written: false,
+  })
 }
 
 /** Whether the deletion outdates a snapshot that is the only record of expired events which its fold needs. */

@@ -25,8 +25,8 @@ import {
 import type { UnreadableState } from '../../types/index.js'
 import { eraseFilterTerms, passDeletedEvents } from '../consumers/compaction.js'
 import { removePassedNotes } from '../external-projections/outdated.js'
+import { holdName } from '../folds/expiry-step.js'
 import { finishSaves } from '../folds/saving.js'
-import { MAX_IDLE_MS } from '../folds/state-records.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { FilterTerms } from '../snapshots/filter-terms.js'
 import { isOutdated } from '../snapshots/outdated.js'
@@ -53,7 +53,7 @@ export async function purgeStates(
       removePassedNotes(context, deletionEpoch),
     ])
   await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
-  await projections.removeExcess()
+  await projections.removeExcess(context.needs)
   const { unreadable } = await removeOutdatedStates(context, false, signal)
   if (deletionEpoch > 0 || hasExpired) await eraseTerms(context, deletionEpoch, signal)
   return { deletionEpoch, unreadable }
@@ -132,17 +132,16 @@ export async function removeOutdatedStates(
 
 /**
  * Refuses the compaction if an unreadable state is a projection's only record of expired events. Such a state cannot
- * get the current deletion epoch, so the projection could not use it after the purge. The refusal ends when the
- * projection has been idle for so long that retention rules no longer wait for it.
+ * get the current deletion epoch, so the projection could not use it after the purge.
  */
 async function refuseIfNeeded(
-  { projections, time }: DeletionContext,
+  { projections }: DeletionContext,
   key: string,
   state: UnreadableState,
 ): Promise<void> {
-  const { projection, usedAt = 0 } = (await projections.records.read(key as StateKey)) ?? {}
-  if (projection?.hidden === undefined || usedAt + MAX_IDLE_MS <= time.now()) return
-  const advice = 'nothing was purged, so compact once with that runtime as the writer'
+  const { projection, name = '' } = (await projections.records.read(key as StateKey)) ?? {}
+  if (projection?.hidden === undefined) return
+  const advice = `nothing was purged, so compact once with that runtime as the writer, or give up the state with retention.release('${holdName(name, key)}')`
   throw stateUnreadable(state, projection.hidden.entity, projection.hidden.version, advice)
 }
 

@@ -1,13 +1,21 @@
 // Validates retention rules.
 
 import { invalidArgument } from '../../base/errors.js'
-import { integer, oneOf, readFields } from '../../base/validate/options.js'
+import { boolean, integer, oneOf, readFields } from '../../base/validate/options.js'
 import { snapshotName, wellFormed } from '../../base/validate/text.js'
 import { matchFilters } from '../../log/append/conditions.js'
 import { refuseRoundedNumbers } from '../../log/read/json-match.js'
 import type { CheckedRule } from '../../log/state/rule-records.js'
 
-const KEYS = ['name', 'match', 'maxAgeMs', 'ageOf', 'maxCount', 'behindSnapshot'] as const
+const KEYS = [
+  'name',
+  'match',
+  'maxAgeMs',
+  'ageOf',
+  'maxCount',
+  'behindSnapshot',
+  'legalDeadline',
+] as const
 const AGES = ['recorded', 'clock'] as const
 const NAME_MAX_BYTES = 1000
 const MAX = Number.MAX_SAFE_INTEGER
@@ -32,6 +40,12 @@ export function retentionRule(value: unknown): CheckedRule {
   if (ageOf !== undefined && maxAgeMs === undefined) {
     throw invalidArgument('rule.ageOf', 'says how maxAgeMs is measured, which is missing')
   }
+  const legalDeadline = boolean(given.legalDeadline ?? false, 'rule.legalDeadline')
+  if (legalDeadline && (maxCount !== undefined || behindSnapshot !== undefined)) {
+    const problem =
+      'applies to maxAgeMs alone: move maxCount and behindSnapshot to a rule of their own'
+    throw invalidArgument('rule.legalDeadline', problem)
+  }
   const filters = matchFilters(match, 'rule.match')
   refuseRoundedNumbers(filters, 'rule.match')
   if (filters.some(({ id }) => id !== undefined)) {
@@ -46,5 +60,6 @@ export function retentionRule(value: unknown): CheckedRule {
     ...(behindSnapshot !== undefined && {
       behindSnapshot: snapshotName(behindSnapshot, 'rule.behindSnapshot'),
     }),
+    ...(legalDeadline && { legalDeadline }),
   }
 }

@@ -5,10 +5,12 @@ import { isDeepStrictEqual } from 'node:util'
 import { fromNative, invalidArgument, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { isTemporary, Task, type TaskStatus } from '../../base/loop/task.js'
-import type { Time } from '../../base/loop/time.js'
+import { type Time, within } from '../../base/loop/time.js'
 import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
 import { boolean, readFields } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
 import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
@@ -21,10 +23,12 @@ import { type CheckedRule, type RuleRecords, ruleRecords } from '../../log/state
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NativeExpiry } from '../../native/binding.js'
-import type { Retention } from '../../types/index.js'
-import { warnOfTimers } from '../consumers/timer-expiry.js'
-import { DELETE_RULE, RULE_DRY_RUN, SET_RULE } from './calls.js'
+import type { Problem, Retention } from '../../types/index.js'
+import type { ExpiryStep, Hold } from '../folds/expiry-step.js'
+import type { ProjectionRegistry } from '../folds/projection-registry.js'
+import { DELETE_RULE, RELEASE_HOLD, RULE_DRY_RUN, SET_RULE } from './calls.js'
 import { ExpiredSpace } from './expired-space.js'
+import { Holds } from './holds.js'
 import { retentionRule, ruleName } from './retention-options.js'
 import { spareVault } from './spare-vault.js'
 
@@ -42,10 +46,11 @@ const RULES_LOST =
 /** Keeps the rules alive for as long as their session is, even if only a subscription still refers to the store. */
 const inUse = new WeakMap<Session, RetentionRules>()
 
-/** Protects the events that projections and snapshots still need from expiring. */
-export interface Expirer {
-  /** Expires the events that a rule has found, except those that are still needed. Returns how many expired. */
-  hide(rule: string, expiry: NativeExpiry): Promise<number>
+const VAULT: Hold = {
+  name: 'vault',
+  reason:
+    'they are the keys or erasures of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.',
+  isCurrent: () => true,
 }
 
 export function retentionOf(context: StoreContext): Retention {
@@ -91,12 +96,9 @@ export function retentionOf(context: StoreContext): Retention {
     }
     // The rule must take into account projections that are still starting.
     const begun = Promise.allSettled([...ownProjections].map(({ begun }) => begun))
-    const result = await change(checked.name, () =>
+    return change(checked.name, () =>
       begun.then(whenChecked).then(() => writer.call(SET_RULE, checked)),
     )
-    // The rule is set by now, so a failure of this check, as when the store has closed, must not fail the call.
-    await warnOfTimers(context, checked).catch(() => {})
-    return result
   }
   return {
     set: set as Retention['set'],
@@ -104,6 +106,11 @@ export function retentionOf(context: StoreContext): Retention {
     async delete(name) {
       const checked = ruleName(name, 'name')
       return change(checked, () => writer.call(DELETE_RULE, checked))
+    },
+    async release(name) {
+      const checked = wellFormed(name, 'name')
+      context.needs.forget()
+      return durability.afterChange(() => order.run(() => writer.call(RELEASE_HOLD, checked)))
     },
   }
 }
@@ -115,10 +122,13 @@ export class RetentionRules {
    * clock.
    */
   isFit: (() => Promise<boolean>) | undefined
+  readonly holds: Holds
   readonly #session: Session
   readonly #info: StoreInfo
   readonly #records: RuleRecords
-  readonly #expirer: Expirer
+  readonly #projections: ProjectionRegistry
+  /** What held back each rule in its last run, by the names of the rule and of the hold. */
+  readonly #heldBy = new Map<string, ReadonlyMap<string, Hold>>()
   readonly #task: Task
   /**
    * Counts changes to the rules. Expiry cannot be undone, so a rule that was read before a change must not run after
@@ -135,10 +145,17 @@ export class RetentionRules {
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
 
-  constructor(session: Session, state: StateLog, info: StoreInfo, time: Time, expirer: Expirer) {
+  constructor(
+    session: Session,
+    state: StateLog,
+    info: StoreInfo,
+    time: Time,
+    projections: ProjectionRegistry,
+  ) {
     this.#session = session
     this.#info = info
-    this.#expirer = expirer
+    this.#projections = projections
+    this.holds = new Holds(session, state, time)
     this.#records = ruleRecords(session, state)
     this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
@@ -159,12 +176,47 @@ export class RetentionRules {
   set(checked: CheckedRule, effect: Effect): Promise<void> {
     refuseInvalidFilters(this.#session, checked.match)
     return this.whilePaused(async () => {
+      const { name } = checked
+      await this.holds.waitsUntil()
       const isChanged = await this.#records.set(checked, effect)
-      if (isChanged || this.#unapplied.has(checked.name)) await this.#applyNew(checked)
+      if (isChanged || this.#unapplied.has(name) || this.#heldBy.has(name))
+        await this.#applyNew(checked)
     })
   }
 
-  /** Counts the events that a rule would expire now. */
+  /** Ends a hold, and applies the rules that it has held back. Returns whether it existed. */
+  release(name: string, effect: Effect): Promise<boolean> {
+    return this.whilePaused(async () => {
+      if (!(await this.holds.release(name, effect)) && !(await this.#projections.release(name)))
+        return false
+      this.begin()
+      // The hold is gone whether or not this succeeds, and the next run reports a failure.
+      const rules = await this.#records.readable().catch(() => [])
+      for (const rule of rules) await this.#applyNew(rule).catch(() => {})
+      return true
+    })
+  }
+
+  /** Makes rules wait for the records of folds, which the release that has used the store until now did not keep. */
+  async noteUpgrade(): Promise<void> {
+    const noted = this.holds.needs.incompleteUntil(() => true).catch(() => {})
+    await within(TIMEOUTS.needRecord, noted, undefined)
+  }
+
+  /** Lists what keeps rules from expiring events that are due. */
+  async problems(): Promise<Problem[]> {
+    const problems: Problem[] = []
+    for (const [rule, holds] of [...this.#heldBy]) {
+      if ((await this.#records.get(rule)) === undefined) continue
+      for (const { name, reason, isCurrent } of holds.values()) {
+        const message = `The retention rule '${rule}' keeps events that are due to expire, because ${reason}`
+        if (await isCurrent()) problems.push({ code: 'RETENTION_HELD', name, message })
+      }
+    }
+    return problems
+  }
+
+  /** Counts the events that are due to expire by a rule, whether or not something holds them. */
   async count(rule: CheckedRule, signal: AbortSignal | undefined): Promise<number> {
     try {
       const expiry = await this.#search(rule)
@@ -181,7 +233,7 @@ export class RetentionRules {
     }
   }
 
-  #search({ match, ageOf, ...limits }: CheckedRule): Promise<NativeExpiry> {
+  #search({ match, ageOf, legalDeadline: _, ...limits }: CheckedRule): Promise<NativeExpiry> {
     // A field may have been renamed since the rule was set.
     const filters = this.#session.personal?.withOtherNames(match, 'rule.match') ?? match
     return this.#session.addon.expire(querySpec(filters, {}, undefined), {
@@ -314,13 +366,21 @@ export class RetentionRules {
     isOutdated?: () => boolean,
   ): Promise<void> {
     try {
+      // The wait for the records of folds begins with the first run, even if nothing is due yet.
+      await this.holds.waitsUntil()
       const expiry = await this.#search(rule)
+      const held = new Map<string, Hold>()
+      const isDeadline = rule.legalDeadline === true
+      const report = (hold: Hold): void => void (isDeadline || held.set(hold.name, hold))
+      const step: ExpiryStep = { expiry, isDeadline, report }
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()
-        if (found && (await spareVault(this.#session, expiry))) this.#warnOfVault(rule)
-        if (found === 0 || (this.isFit !== undefined && isOutdated?.())) return
-        const hidden = found === null ? 0 : await this.#expirer.hide(rule.name, expiry)
+        if (found && (await spareVault(this.#session, expiry))) held.set(VAULT.name, VAULT)
+        if (found === 0) return this.#noteHeld(rule, held)
+        if (this.isFit !== undefined && isOutdated?.()) return
+        const spareHeld = () => this.holds.spare(step, rule)
+        const hidden = found === null ? 0 : await this.#projections.hide(step, spareHeld)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
         if (isOutdated?.() === false) await this.#pause()
@@ -339,12 +399,9 @@ export class RetentionRules {
     })
   }
 
-  #warnOfVault({ name }: CheckedRule): void {
-    if (!isFirstWarningOf(this, 'vault')) return
-    warn(
-      'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${name}' matches the keys or erasures of a vault, which never expire. Delete the rule from the vault, and use erase() to destroy a key.`,
-    )
+  #noteHeld({ name }: CheckedRule, held: ReadonlyMap<string, Hold>): void {
+    if (held.size > 0) this.#heldBy.set(name, held)
+    else this.#heldBy.delete(name)
   }
 
   /** Warns once that rules may be lost, because most programs never list them and would not notice. */

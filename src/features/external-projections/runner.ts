@@ -333,7 +333,12 @@ export class Runner implements LeaseHolder {
     const start = { after: tables.state.checkpoint }
     this.#refuseOtherLog = this.#context.session.pinLog()
     this.#synced = -1
-    const events = subscribe(this.#context.session, this.filters, start, 1).unref()
+    const events = subscribe(
+      this.#context.session,
+      this.filters,
+      { ...start, partial: true },
+      1,
+    ).unref()
     const batches = events.batches()[Symbol.asyncIterator]()
     const missedBefore = start.after === '' ? 0 : lease.missed
     const skippedBefore = this.#skippedCounted

@@ -76,7 +76,7 @@ export const SAVE_PROJECTION: CallDeclaration<ProjectionCopy, boolean> = {
   writes: 'checkpoint',
 }
 
-/** Records that a projection is still in use, so that retention rules keep waiting for it. */
+/** Records that a projection is still in use, so that other nodes do not take it for stopped. */
 export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
   name: 'touchProjection',
   action: 'project()',
@@ -86,12 +86,19 @@ export const TOUCH_PROJECTION: CallDeclaration<StateKey, void> = {
 
 /**
  * Rejects if events have expired that a query's state needs, and that its saved state cannot supply. If a projection
- * has the same filters in another order, it returns that projection's key.
+ * has the same fold and filters, in whatever order, it returns that projection's key.
  */
 export const REFUSE_LOST_STATE: CallDeclaration<
   { readonly key: StateKey; readonly hasState: boolean },
   StateKey | undefined
 > = { name: 'refuseLostState', action: 'load() or project()', right: 'read' }
+
+/** Whether a limited token's filters may have matched purged events whose owner is unknown. Its counts leave those out. */
+export const MAY_OWN_PURGED: CallDeclaration<readonly CheckedFilter[], boolean> = {
+  name: 'mayOwnPurged',
+  action: 'load() or project()',
+  right: 'read',
+}
 
 /** A request from the writer to a projection. `report` asks only for the projection's position. */
 export type ProjectionRequest =
@@ -102,8 +109,6 @@ export type ProjectionRequest =
   | { readonly to: 'reach' | 'keep'; readonly position: number }
   /** Like `reach`, before a node applies another node's rule. A projection that is still starting repeats its start. */
   | { readonly to: 'pass'; readonly position: number }
-  /** Reports that the projection did not catch up in time for `pass`, so its state may lack events. */
-  | { readonly to: 'lack' }
 
 export interface ProjectionReply {
   /** The state includes all matching events up to this position. */

@@ -8,16 +8,18 @@ import { isOutdatedDecision } from '../../base/errors.js'
 import { invariant } from '../../base/invariant.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import { entityOfState, type SavedHead, type StateKey } from '../../log/state/saved-states.js'
 import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
-import type { NativeExpiry, NativeNeededEvents } from '../../native/binding.js'
+import type { NativeNeededEvents } from '../../native/binding.js'
 import { fallbackOf, type SnapshotSource, validHead } from '../snapshots/encrypted.js'
 import { expiryToken } from '../snapshots/expired.js'
 import { isKept } from '../snapshots/replacing.js'
+import type { ExpiryStep } from './expiry-step.js'
 
 /** How many snapshots are passed to the engine at once. Each call scans all events that are due to expire. */
 const PAGE = 1024
+
+type NeededEvents = NativeNeededEvents & { readonly fold: string }
 
 type Write = (setter: ValueSetter, unless?: KeepExisting) => Promise<void>
 
@@ -33,19 +35,20 @@ export class EncryptedSnapshots {
   }
 
   /** Spares the events that are needed to rebuild encrypted snapshots, then calls `hide` to expire the rest. */
-  spareAndHide(rule: string, expiry: NativeExpiry, hide: () => Promise<number>): Promise<number> {
+  spareAndHide(step: ExpiryStep, hide: () => Promise<number>): Promise<number> {
+    const { expiry, isDeadline } = step
     return this.#mutex.run(async () => {
       await Promise.allSettled(this.#writes)
-      const keys = (await expiry.encryptedSnapshots()) as StateKey[]
+      const keys = isDeadline ? [] : ((await expiry.encryptedSnapshots()) as StateKey[])
       for (let from = 0; from < keys.length; from += PAGE) {
-        const states: NativeNeededEvents[] = []
+        const states: NeededEvents[] = []
         for (const key of keys.slice(from, from + PAGE)) {
           if (resultBudget.isSpent()) await resultBudget.nextTurn()
           const state = await this.#neededEvents(key)
           if (state !== undefined) states.push(state)
         }
         const isSpared = await expiry.spareNeeded(states)
-        for (const [nth, state] of states.entries()) if (isSpared[nth]) this.#warn(rule, state.entity)
+        for (const [nth, { fold }] of states.entries()) if (isSpared[nth]) report(step, fold)
       }
       // The rule may not have seen a snapshot that is still being written, and would not have spared its events.
       invariant(this.#writes.size === 0, 'no encrypted snapshot is being saved while events expire')
@@ -56,7 +59,7 @@ export class EncryptedSnapshots {
   /**
    * Returns the events needed to rebuild a snapshot, or undefined if it is outdated or can no longer be rebuilt anyway.
    */
-  async #neededEvents(key: StateKey): Promise<NativeNeededEvents | undefined> {
+  async #neededEvents(key: StateKey): Promise<NeededEvents | undefined> {
     const head = await validHead(this.#context, key)
     if (head === undefined) return undefined
     const entity = entityOfState(key) as string
@@ -64,7 +67,7 @@ export class EncryptedSnapshots {
     if (missing >= 0) return undefined
     const after = plain !== undefined && isUsableAsFallback(plain, head) ? plain.version : -1
     const needs = { facts: head.facts && [...head.facts], unrelated: [] }
-    return { entity, after, last: head.version, needs }
+    return { entity, after, last: head.version, needs, fold: head.name }
   }
 
   /**
@@ -121,14 +124,11 @@ export class EncryptedSnapshots {
     const { missing } = await fallbackOf(this.#context, entityOfState(key) as string, head)
     return missing >= 0 && missing > ((await validHead(this.#context, key))?.version ?? -1)
   }
+}
 
-  #warn(rule: string, fold: string): void {
-    if (!isFirstWarningOf(this, 'retention', `${rule}\0${fold}`)) return
-    warn(
-      'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${rule}' keeps events that the fold '${fold}' needs, because its snapshots of them are encrypted, and an erasure would make these unreadable. If the fold needs only clear fields, set decrypt: false on it.`,
-    )
-  }
+function report(step: ExpiryStep, fold: string): void {
+  const reason = `the fold '${fold}' has them only in encrypted snapshots, which an erasure would make unreadable. If it needs only clear fields, set decrypt: false on it.`
+  step.report({ name: fold, reason, isCurrent: () => true })
 }
 
 /**

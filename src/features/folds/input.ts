@@ -4,7 +4,13 @@
 // an offset.
 
 import { describe } from '../../base/describe.js'
-import { hasCode, historyHidden, invalidArgument, type TetralogError } from '../../base/errors.js'
+import {
+  hasCode,
+  historyHidden,
+  invalidArgument,
+  queryHistoryHidden,
+  type TetralogError,
+} from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import type { StoreContext } from '../../log/context.js'
@@ -30,6 +36,7 @@ import type {
 import { lossAmong, newestExpired, newestNeeded } from '../snapshots/expired.js'
 import { REFUSE_LOST_STATE } from './calls.js'
 import type { StateKeys } from './encrypted-states.js'
+import { expiredMatches } from './expired-matches.js'
 
 /** The options of a fold that determine how its events are read. */
 type InputOptions = { readonly [K in 'facts' | 'decrypt']?: Fold<unknown>[K] | undefined }
@@ -39,8 +46,6 @@ export type Bounds = Pick<Window, 'signal'> & {
   readonly asOf?: number
   /** Set if the key cache already reflects every erasure that the log records up to `asOf`. */
   readonly knowsErasures?: boolean
-  /** Set if a state that omits expired events needs no warning. */
-  readonly isQuiet?: boolean
 }
 
 const ONE_EVENT = { limit: 1, decrypt: false }
@@ -103,6 +108,11 @@ export interface FoldInput<E extends EventType> {
   offsetAfter(receipt: Receipt): number
   /** Whether an offset lies at or before the position `asOf`. */
   isWithin(offset: number, asOf: number): boolean | Promise<boolean>
+  /**
+   * Records that retention rules must keep the input's events. Returns a promise while the record is being written,
+   * which is only at a fold's first use.
+   */
+  noteNeed(fold: string | undefined, isCommand: boolean): Promise<unknown> | undefined
   /** Returns an error if the state needs events after an offset that have expired, or were lost to damage. */
   hiddenAfter(
     offset: number,
@@ -192,13 +202,12 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
     return (await newestExpired(this.context.session, this.entity, version - 1, asOf)) >= 0
   }
 
-  async hiddenAfter(
-    version: number,
-    { asOf }: Bounds,
-    fold: string | undefined,
-  ): Promise<TetralogError | undefined> {
-    const state = { name: fold, facts: this.facts }
-    const expired = await newestNeeded(this.context, this.entity, state, version, asOf)
+  noteNeed(fold: string | undefined): Promise<unknown> | undefined {
+    return this.context.needs.ofStream(fold, this.entity, this.facts)
+  }
+
+  async hiddenAfter(version: number, { asOf }: Bounds): Promise<TetralogError | undefined> {
+    const expired = await newestNeeded(this.context, this.entity, this, version, asOf)
     if (expired < 0) return undefined
     const loss = await lossAmong(
       this.context.session,
@@ -302,10 +311,20 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
     return position <= asOf
   }
 
-  /**
-   * A query's state normally just omits expired events. Only a projection must include them, and only its saved state
-   * has them. So this checks for expired events only when a named fold starts without a snapshot.
-   */
+  /** A load by a fold without a name may be a single report, which must not keep events for ever. */
+  noteNeed(fold: string | undefined, isCommand: boolean): Promise<unknown> | undefined {
+    const { needs, writer } = this.context
+    if (fold === undefined)
+      return isCommand ? needs.ofFilters('query', fold, this.filters) : undefined
+    const key = this.stateKey(fold)
+    if (needs.projected.size > 0 && needs.projected.has(key)) return undefined
+    return needs.ofFilters('query', fold, this.filters, async () => {
+      const found = await writer.call(REFUSE_LOST_STATE, { key, hasState: true })
+      if (found !== undefined) needs.projected.add(key)
+      return found !== undefined
+    })
+  }
+
   async hiddenAfter(
     position: number,
     { asOf }: Bounds,
@@ -313,14 +332,18 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   ): Promise<TetralogError | undefined> {
     const { session } = this.context
     if (!session.native.hasExpired) return undefined
-    const loss = await lossAmong(session, this.filters, {
-      after: position,
-      ...(asOf !== undefined && { asOf }),
-    })
-    if (loss !== undefined || position >= 0 || asOf !== undefined || fold === undefined) return loss
+    const range = { after: position, ...(asOf !== undefined && { asOf }) }
+    const loss = await lossAmong(session, this.filters, range)
+    if (loss !== undefined) return loss
+    const matches = await expiredMatches(this.context, this.filters, range)
+    if (matches === undefined) return undefined
     try {
-      await this.findProjection(fold, false)
-      return undefined
+      // A projection's record says exactly what has expired, even after a purge.
+      const isRecorded =
+        fold !== undefined && asOf === undefined && (await this.findProjection(fold, position >= 0))
+      return isRecorded && matches === 'possible'
+        ? undefined
+        : queryHistoryHidden(matches === 'certain')
     } catch (error) {
       if (hasCode(error, 'ERR_HISTORY_HIDDEN')) return error as TetralogError
       throw error
@@ -333,16 +356,15 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   /**
-   * Adopts the key of a projection that has the same filters in another order. Rejects if the projection's state
-   * cannot be complete.
+   * Returns whether the fold has a projection with these filters, and adopts its key if they are in another order.
+   * Rejects if the projection's state cannot be complete.
    */
-  async findProjection(fold: string, hasState: boolean): Promise<void> {
-    const ask = () =>
-      this.context.writer.call(REFUSE_LOST_STATE, { key: this.stateKey(fold), hasState })
-    const other = await ask()
-    if (other === undefined) return
-    this.savedAs = other
-    await ask()
+  async findProjection(fold: string, hasState: boolean): Promise<boolean> {
+    const key = this.stateKey(fold)
+    const found = await this.context.writer.call(REFUSE_LOST_STATE, { key, hasState })
+    if (found === undefined || found === key) return found !== undefined
+    this.savedAs = found
+    return this.findProjection(fold, hasState)
   }
 
   condition(position: number): { readonly unless: AppendCondition } {

@@ -3,7 +3,6 @@ import type { StoreContext } from '../../log/context.js'
 import { streamNow } from '../../log/read/single-events.js'
 import { EventSizes, type RecentState, type Stamp } from '../../log/recent-states.js'
 import type { EventType, Fold } from '../../types/index.js'
-import { warnOfRules } from './expiry-warnings.js'
 import { applyEvents } from './fold.js'
 import { initialOf } from './initial.js'
 import { type FoldInput, neededOf } from './input.js'
@@ -21,7 +20,6 @@ export function loadNow<S, E extends EventType>(
   input: FoldInput<E>,
   stamp: Stamp,
   kept: RecentState<S> | undefined,
-  partial: boolean,
 ): LoadedState<S> | undefined {
   const { session } = context
   const { entity } = input
@@ -53,7 +51,6 @@ export function loadNow<S, E extends EventType>(
     isChecked: false,
     isPartial: false,
   }
-  if (!partial) warnOfRules(context, fold, input)
   keepState(context, fold, input, loaded, events.length)
   return loaded
 }

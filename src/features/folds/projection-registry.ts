@@ -4,41 +4,29 @@
 // name. Events that a projection still lacks are spared until a later run. A record for each named projection
 // (state-records.ts) lets this work across restarts, and shows when a projection can no longer be complete.
 
-import { isDeepStrictEqual } from 'node:util'
-import { projectionHistoryHidden, type TetralogError } from '../../base/errors.js'
+import { invalidArgument, projectionHistoryHidden, type TetralogError } from '../../base/errors.js'
 import { Locks } from '../../base/loop/locks.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { longWait, Task } from '../../base/loop/task.js'
 import { type Time, within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
-import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreInfo } from '../../log/info.js'
+import type { Needs } from '../../log/needs.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { countMissed } from '../../log/read/missed.js'
-import { mayOverlap } from '../../log/read/patterns.js'
 import type { Session } from '../../log/read/session.js'
 import { readEvent, readVersion } from '../../log/read/single-events.js'
-import { querySpec } from '../../log/read/spec.js'
 import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
-import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 import { validHead } from '../snapshots/encrypted.js'
 import { type FilterTerms, widenFilters } from '../snapshots/filter-terms.js'
 import type { ProjectionStart } from './calls.js'
 import { EncryptedSnapshots } from './encrypted-snapshots.js'
+import { type ExpiryStep, holdName, newestDue, spare } from './expiry-step.js'
 import { failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 import type { RunningProjection } from './running-projection.js'
-import {
-  DAY_MS,
-  MAX_IDLE_MS,
-  type ProjectionRecord,
-  type StateRecord,
-  StateRecords,
-} from './state-records.js'
+import { DAY_MS, type ProjectionRecord, type StateRecord, StateRecords } from './state-records.js'
 
-/** A projection that has been idle for less than this is probably restarting, so waiting for it causes no warning. */
-const RESTART_MS = 3_600_000
 const POLL_MS = 10
 const RECORD_TIMEOUT_MS = 500
 
@@ -52,7 +40,6 @@ export class ProjectionRegistry {
   readonly #running = new Set<RunningProjection>()
   /** The errors with which projections have stopped. */
   readonly #errors = new Map<StateKey, string>()
-  readonly #openedAt: number
   /** Serialises the starts of projections with the expiry of events. */
   readonly #mutex = new Mutex()
   readonly #saving = new Mutex()
@@ -74,7 +61,6 @@ export class ProjectionRegistry {
     this.#state = state
     this.#info = info
     this.#time = time
-    this.#openedAt = time.now()
     this.records = new StateRecords(session, state, time)
     this.encryptedSnapshots = new EncryptedSnapshots({ session, state })
     void this.#registrar.run(async () => {
@@ -111,7 +97,8 @@ export class ProjectionRegistry {
         this.#running.has(projection) &&
         (await projection.ask({ to: 'pass', position })).kind === 'tryLater'
       ) {
-        if (now() >= until) return void (await projection.ask({ to: 'lack' }))
+        // It then finds that it has missed events, and continues from the other node's saved state.
+        if (now() >= until) return
         await wait(POLL_MS)
       }
     }
@@ -133,7 +120,6 @@ export class ProjectionRegistry {
     if (this.#info.readOnly) {
       const loss = await this.lossOf(key, position >= 0)
       if (loss !== undefined && !partial) throw loss
-      await this.#warnOfMissing(start)
       return undefined
     }
     // The recorded position moves back only if the caller has read the saved state and cannot use it.
@@ -144,9 +130,6 @@ export class ProjectionRegistry {
       const record = await this.records.read(key).catch(() => undefined)
       if (isUnseen(record)) return record?.projection?.position
       if (loss !== undefined && !partial) throw loss
-      await this.#warnOfMissing(start)
-      if (record?.projection === undefined && position < 0 && !partial)
-        await this.#warnOfNewFilters(start)
       const usedAt = this.#time.now()
       const change = (known: StateRecord | undefined): StateRecord | undefined => {
         if (isUnseen(known)) return known
@@ -229,9 +212,30 @@ export class ProjectionRegistry {
     })
   }
 
-  /** Removes the states of idle projections where one fold has too many. */
-  removeExcess(): Promise<void> {
-    return this.#mutex.run(() => this.records.removeExcess((key) => this.#isRunning(key)))
+  /** Removes the states of idle projections where one fold has too many. Rules then keep all events of their facts. */
+  removeExcess(needs: Needs): Promise<void> {
+    return this.#mutex.run(() =>
+      this.records.removeExcess(
+        (key) => this.#isRunning(key),
+        ({ name, projection }) => projection && needs.ofFilters('query', name, projection.filters),
+      ),
+    )
+  }
+
+  /** Removes the record and the saved state of the stopped projection with this hold name, if there is one. */
+  release(hold: string): Promise<boolean> {
+    return this.#mutex.run(async () => {
+      await this.#registerAll()
+      const [key] =
+        [...(await this.records.all())].find(
+          ([key, { name, projection }]) => projection && holdName(name, key) === hold,
+        ) ?? []
+      if (key === undefined) return false
+      if (this.#isRunning(key))
+        throw invalidArgument('name', 'is that of a projection which is running: close it first')
+      await this.records.remove(key)
+      return true
+    })
   }
 
   /** Whether a value is a leftover part of a replaced state, as when a process ended during a save. */
@@ -243,48 +247,50 @@ export class ProjectionRegistry {
   }
 
   /**
-   * Expires the events that a rule has found, except those that a projection or an encrypted snapshot needs. Returns
-   * how many expired.
+   * Expires the events that a rule has found, except those that a projection or an encrypted snapshot needs, and those
+   * that `spareOthers` then spares. Returns how many expired.
    */
-  hide(rule: string, expiry: NativeExpiry): Promise<number> {
+  hide(step: ExpiryStep, spareOthers: () => Promise<void>): Promise<number> {
     return this.#mutex.run(async () => {
       await this.#registerAll()
       const records = await this.records.all()
-      await this.#prepare(rule, expiry, records)
-      return this.encryptedSnapshots.spareAndHide(rule, expiry, async () => {
+      await this.#prepare(step, records)
+      return this.encryptedSnapshots.spareAndHide(step, async () => {
+        await spareOthers()
         // Recorded last, because only now is it known which events are spared.
-        for (const [key, record] of [...records]) await this.#recordExpiry(key, record, expiry)
-        return expiry.hide()
+        for (const [key, record] of [...records]) await this.#recordExpiry(key, record, step)
+        return step.expiry.hide()
       })
     })
   }
 
   /** Asks each projection to apply and save the events that are due to expire, and spares those that it still lacks. */
-  async #prepare(
-    rule: string,
-    expiry: NativeExpiry,
-    records: ReadonlyMap<StateKey, StateRecord>,
-  ): Promise<void> {
+  async #prepare(step: ExpiryStep, records: ReadonlyMap<StateKey, StateRecord>): Promise<void> {
     await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'report' })))
-    const spareAll = async (name: string, filters: readonly CheckedFilter[], why: string) => {
-      if ((await newest(expiry, filters, { after: -1 })) === undefined) return
-      await spare(expiry, filters, -1)
-      this.#warn(rule, name, why)
+    const spareAll = async (
+      key: StateKey,
+      filters: readonly CheckedFilter[],
+      why: string,
+      isCurrent: () => boolean,
+    ) => {
+      if ((await newestDue(step, filters, { after: -1 })) === undefined) return
+      await spare(step, filters, -1)
+      const name = key.split('\0')[2] ?? ''
+      const reason = `the start of the projection '${name}' ${why}`
+      step.report({ name: holdName(name, key), reason, isCurrent })
     }
     // Without a record, nothing would show after a crash that a projection lacks events.
-    for (const { name, filters } of [...this.#unrecorded.values()])
-      await spareAll(name, filters, 'its start cannot be recorded')
+    for (const [key, { filters }] of [...this.#unrecorded])
+      await spareAll(key, filters, 'cannot be recorded.', () => this.#unrecorded.has(key))
     for (const projection of this.#running) {
       const { key, filters, hasBegun } = projection
       const isRecorded = key !== undefined && hasBegun && records.get(key)?.projection !== undefined
       // The process that was the writer when this projection started may have ended before storing the record.
-      if (key !== undefined && hasBegun && !isRecorded && !records.has(hashedKeyOf(key))) {
-        const name = key.split('\0')[2] ?? ''
-        await spareAll(
-          name,
-          filters,
-          'its start was not recorded: close it, and call project() again',
-        )
+      const isKnown =
+        key === undefined || this.#unrecorded.has(key) || records.has(hashedKeyOf(key))
+      if (hasBegun && !isRecorded && !isKnown) {
+        const why = 'was not recorded. Close it, and call project() again.'
+        await spareAll(key, filters, why, () => this.#running.has(projection))
       }
       // The next loop handles recorded projections. But a record tracks only one instance, so if several run under the
       // same key, each is checked here.
@@ -293,20 +299,20 @@ export class ProjectionRegistry {
         ![...this.#running].some((other) => other !== projection && other.key === key)
       )
         continue
-      const lacking = await newest(expiry, filters, { after: hasBegun ? projection.position : -1 })
+      const lacking = await newestDue(step, filters, { after: hasBegun ? projection.position : -1 })
       if (lacking === undefined) continue
       const outcome = await projection.ask({
         to: isRecorded ? 'reach' : 'keep',
         position: lacking.position,
       })
-      if (outcome.kind !== 'done') await spare(expiry, filters, hasBegun ? projection.position : -1)
+      if (outcome.kind !== 'done') await spare(step, filters, hasBegun ? projection.position : -1)
     }
     const outcomes = new Map<StateKey, RequestOutcome>()
     const lackingIn = async (key: StateKey) => {
       const projection = records.get(key)?.projection
       if (projection === undefined) return undefined
       const after = await this.#savedUpTo(key, projection)
-      const event = await newest(expiry, projection.filters, { after })
+      const event = await newestDue(step, projection.filters, { after })
       return event && { filters: projection.filters, after, position: event.position }
     }
     for (const key of [...records.keys()]) {
@@ -317,12 +323,30 @@ export class ProjectionRegistry {
     // Every record is checked again, because a deletion may have outdated one projection's state while the rule was
     // waiting for another projection.
     for (const [key, record] of [...records]) {
-      const lacking = this.#isAbandoned(key, record) ? undefined : await lackingIn(key)
+      const lacking = await lackingIn(key)
       if (lacking === undefined) continue
-      await spare(expiry, lacking.filters, lacking.after)
+      await spare(step, lacking.filters, lacking.after)
       const outcome = outcomes.get(key)
-      if (outcome?.kind === 'failed') this.#warn(rule, record.name, outcome.reason)
+      if (outcome?.kind === 'failed')
+        this.#report(step, key, record, outcome.reason, lacking.position)
     }
+  }
+
+  #report(
+    step: ExpiryStep,
+    key: StateKey,
+    record: StateRecord,
+    why: string,
+    position: number,
+  ): void {
+    const [name, wasRunning] = [holdName(record.name, key), this.#isRunning(key)]
+    const reason = `the projection '${record.name}' has not saved them: ${why.replace(/\.$/, '')}. If it is no longer used, remove its record and its saved state with retention.release('${name}').`
+    const isCurrent = async () => {
+      const projection = (await this.records.all()).get(key)?.projection
+      if (projection === undefined || (!wasRunning && this.#isRunning(key))) return false
+      return (await this.#savedUpTo(key, projection)) < position
+    }
+    step.report({ name, reason, isCurrent })
   }
 
   /** Returns the position up to which a rule can rely on a projection's saved state. */
@@ -346,15 +370,8 @@ export class ProjectionRegistry {
     if (outcome !== undefined) return outcome
     const { usedAt = 0 } = (await this.records.all()).get(key) ?? {}
     // A projection that runs on another node updates its record only once a day.
-    const quietMs = this.#info.isNode ? 2 * DAY_MS : RESTART_MS
-    const isStarting = this.#time.now() - Math.max(usedAt, this.#openedAt) < quietMs
-    return isStarting
-      ? TRY_LATER
-      : failed(`it does not run. After ${MAX_IDLE_MS / DAY_MS} days the rule stops waiting`)
-  }
-
-  #isAbandoned(key: StateKey, { usedAt }: StateRecord): boolean {
-    return !this.#isRunning(key) && this.#time.now() - usedAt >= MAX_IDLE_MS
+    const mayRunElsewhere = this.#info.isNode && this.#time.now() - usedAt < 2 * DAY_MS
+    return mayRunElsewhere ? TRY_LATER : failed('no process runs it')
   }
 
   #isRunning(key: StateKey): boolean {
@@ -365,12 +382,12 @@ export class ProjectionRegistry {
    * Records which of the expiring events are in a projection's saved state (`hidden`), and which are in none
    * (`missing`).
    */
-  async #recordExpiry(key: StateKey, record: StateRecord, expiry: NativeExpiry): Promise<void> {
+  async #recordExpiry(key: StateKey, record: StateRecord, step: ExpiryStep): Promise<void> {
     const { projection } = record
     if (projection === undefined) return
     const { filters, position } = projection
-    const hidden = projection.hidden ?? (await newest(expiry, filters, { asOf: position }))
-    const missing = (await newest(expiry, filters, { after: position })) ?? projection.missing
+    const hidden = projection.hidden ?? (await newestDue(step, filters, { asOf: position }))
+    const missing = (await newestDue(step, filters, { after: position })) ?? projection.missing
     const usedAt = this.#isRunning(key) ? this.#time.now() : record.usedAt
     const isSame = hidden === projection.hidden && missing === projection.missing
     if (isSame && usedAt - record.usedAt < DAY_MS) return
@@ -401,81 +418,4 @@ export class ProjectionRegistry {
       event.position >= 0 && (await readEvent(this.#session, event.position)) !== undefined
     return isVisible ? undefined : projectionHistoryHidden(known.name, event.entity, event.version)
   }
-
-  /**
-   * Warns if a projection may have lost expired events together with its saved state. A new projection never had them,
-   * so it gets no warning.
-   */
-  async #warnOfMissing({ key, name, filters, position }: ProjectionStart): Promise<void> {
-    const { native } = this.#session
-    if (!native.hasExpired) return
-    const whyNoState = () =>
-      this.records.read(key).then(
-        () => this.#info.readOnly && 'its state is saved only where the store is written',
-        (error: TetralogError) => error.code === 'ERR_STATE_LOST' && 'state/ was lost',
-      )
-    const why =
-      (await this.#erasedRecord(key)) !== undefined
-        ? 'a compaction removed its state together with the deleted events that its filter names'
-        : position < 0 && (await whyNoState())
-    if (why === false || !(await native.mayHaveExpired(querySpec(filters, {}, undefined)))) return
-    warn(
-      'TETRALOG_READ_MODEL_PARTIAL',
-      `The projection '${name}' lacks events that retention rules have hidden, because ${why}.`,
-    )
-  }
-
-  /** Warns if a new projection lacks expired events that the same fold has saved under similar filters. */
-  async #warnOfNewFilters({ key, name, filters }: ProjectionStart): Promise<void> {
-    if (!this.#session.native.hasExpired) return
-    const isFormer = ([other, { name: fold, projection }]: [StateKey, StateRecord]): boolean =>
-      fold === name &&
-      other !== hashedKeyOf(key) &&
-      projection?.hidden !== undefined &&
-      areSimilar(projection.filters, filters)
-    if (![...(await this.records.all())].some(isFormer)) return
-    if ((await countMissed(this.#session, filters, {})) === 0) return
-    warn(
-      'TETRALOG_READ_MODEL_PARTIAL',
-      `The projection '${name}' has new filters, so it starts without the expired events that its earlier state includes. Go back to the earlier filters to keep that state, or pass partial: true.`,
-    )
-  }
-
-  #warn(rule: string, projection: string, why: string): void {
-    if (!isFirstWarningOf(this, 'retention', `${rule}\0${projection}\0${why}`)) return
-    warn(
-      'TETRALOG_RETENTION_WAITS',
-      `The retention rule '${rule}' waits to expire events that the projection '${projection}' needs, because ${why.replace(/\.$/, '')}.`,
-    )
-  }
-}
-
-/**
- * Whether two lists of filters overlap. Filters with different tags or values do not count, because one fold often
- * serves many tenants.
- */
-function areSimilar(ones: readonly CheckedFilter[], others: readonly CheckedFilter[]): boolean {
-  const restOf = ({ entity: _, fact: __, scope: ___, ...rest }: CheckedFilter) => rest
-  return ones.some((one) =>
-    others.some(
-      (other) => mayOverlap([one], [other]) && isDeepStrictEqual(restOf(one), restOf(other)),
-    ),
-  )
-}
-
-/** Returns the newest event that is due to expire and matches a projection's filters. */
-async function newest(
-  expiry: NativeExpiry,
-  filters: readonly CheckedFilter[],
-  window: { readonly after: number } | { readonly asOf: number },
-): Promise<NativeFound | undefined> {
-  return (await expiry.newest(querySpec(filters, window, undefined))) ?? undefined
-}
-
-function spare(
-  expiry: NativeExpiry,
-  filters: readonly CheckedFilter[],
-  after: number,
-): Promise<void> {
-  return expiry.spare(querySpec(filters, { after }, undefined))
 }

@@ -8,16 +8,13 @@ import { withheld } from '../../base/impersonal.js'
 import { invariant } from '../../base/invariant.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { isTemporary, longWait, Task } from '../../base/loop/task.js'
+import { longWait, Task } from '../../base/loop/task.js'
 import { now } from '../../base/platform.js'
-import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { OwnProjection, StoreContext } from '../../log/context.js'
-import { countMissed } from '../../log/read/missed.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
-import { querySpec } from '../../log/read/spec.js'
+import { readHead } from '../../log/read/single-events.js'
 import { type CopiedState, encryptedKeyOf, type StateKey } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
-import { lossAmong } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { explainUnreadable, unreadableRecord } from '../snapshots/unreadable.js'
 import type { ProjectionReply, ProjectionRequest } from './calls.js'
@@ -29,8 +26,8 @@ import {
   SAVE_PROJECTION,
   TOUCH_PROJECTION,
 } from './calls.js'
+import { watchDeletions } from './deletion-watch.js'
 import { encryptState, hasErased } from './encrypted-states.js'
-import { warnOfOmitted } from './expiry-warnings.js'
 import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { assertSavable } from './invariants.js'
@@ -49,8 +46,6 @@ const MIN_SAVE_INTERVAL_MS = 60_000
 const COOLDOWN_FACTOR = 100
 /** The largest state that is saved. */
 const MAX_BYTES = 512 << 20
-/** Suppresses a load's warnings about expired events, because a projection issues its own. */
-const QUIET = { isQuiet: true }
 const HAS_PLAINTEXT =
   'its state has decrypted payloads, and one erasure would destroy it: set decrypt: false on its fold'
 const HAS_SKIPPED =
@@ -63,8 +58,8 @@ export interface ProjectionProgress<S> {
   current(): StateAtOffset<S>
   /** Resolves when the state includes all events up to a position. */
   reach(position: number): Promise<unknown>
-  /** Pauses the projection, and replaces its state by the result of `load`, if there is one. Closing aborts that. */
-  replace(load: (signal: AbortSignal) => Promise<StateAtOffset<S> | undefined>): Promise<void>
+  /** Starts a rebuild if a deletion has outdated the state. `reach()` then waits for that. */
+  refresh(): Promise<void>
 }
 
 export class ProjectionState<S, E extends EventType> implements OwnProjection {
@@ -81,8 +76,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #isRebuilding = false
   /** Whether the start must be repeated, because another process may have saved a newer state during it. */
   #mustRepeatStart = false
-  /** False for a read-only store or token, and once the state may lack events. */
-  #maySave: boolean
+  /** False for a read-only store or token. */
+  readonly #maySave: boolean
   readonly #context: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
@@ -97,7 +92,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #savedAt: number
   /** Before this time, the state is not saved periodically or for a retention rule. Closing still saves it. */
   #cooldownUntil = Number.NEGATIVE_INFINITY
-  /** The deletion epoch that the state reflects. Events that are deleted later stay in it until a compaction. */
+  /** The deletion epoch that the state reflects. */
   #deletionEpoch: number
   /** Loads a state in the async context in which the projection was created. */
   readonly #load = bindAsyncContext(loadState<S, E>)
@@ -126,9 +121,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       key !== undefined && key === this.key && functions !== this.functions
     if ([...context.ownProjections].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
     context.ownProjections.add(this)
+    watchDeletions(context)
     this.#register()
     this.#end = (error) => {
-      // The writer puts the reason into a warning, so it must not be a message that could quote decrypted data.
+      // The writer lists the reason as a problem, so it must not be a message that could quote decrypted data.
       const reason = () => (input.hasPlaintext ? withheld(error) : messageOf(error))
       this.#running.abort(error === undefined ? undefined : reason())
       context.ownProjections.delete(this)
@@ -180,74 +176,41 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       now() >= this.#cooldownUntil
     if (!isTime || !isDue(this.#fold, this.#unsaved)) return
     this.#periodicSave ??= this.#save(false)
-      // A failed save only costs time at the next start. If a retention rule depends on it, the rule warns.
+      // A failed save only costs time at the next start. If a retention rule depends on it, the rule reports that.
       .catch(() => {})
       .then(() => {
         this.#periodicSave = undefined
       })
   }
 
-  /** Rebuilds the state up to the head, without the erased data. */
-  async rebuild(partial: boolean): Promise<StateAtOffset<S>> {
-    const { native } = this.#context.session
-    const { deletionEpoch } = native
+  /** Rebuilds the state up to the head, from a saved state that is still valid, or else from the events. */
+  async rebuild(partial: boolean, signal: AbortSignal): Promise<StateAtOffset<S>> {
+    const { deletionEpoch } = this.#context.session.native
     this.#isRebuilding = true
-    const state = await this.#load(this.#context, this.#fold, this.#input, QUIET, partial)
-    const events = querySpec(this.filters, {}, undefined)
-    if (this.key === undefined && native.hasExpired && (await native.mayHaveExpired(events))) {
-      warn(
-        'TETRALOG_READ_MODEL_PARTIAL',
-        'A projection without a name was rebuilt after an erasure, and lacks events that retention rules have hidden: set name or decrypt: false on its fold.',
-      )
-    }
-    this.#noteRebuilt(deletionEpoch)
-    return state
-  }
-
-  /**
-   * Rebuilds the state without deleted events, unless it already reflects the deletion epoch `epoch`. A compaction must
-   * not stop a projection or make it lose expired events, so if the rebuild fails or may be incomplete, this warns and
-   * returns undefined.
-   */
-  async #withoutDeleted(epoch: number, signal: AbortSignal): Promise<StateAtOffset<S> | undefined> {
-    if (this.#deletionEpoch >= epoch) return undefined
-    const { session } = this.#context
-    const { skipped } = this.#input
-    const skippedBefore = skipped?.count ?? 0
-    const isComplete = async () => (await countMissed(session, this.filters, {})) === 0
-    let why =
-      'a rebuild may lose events that have expired. Remove the data with an event that apply handles'
-    this.#isRebuilding = true
-    try {
-      const { deletionEpoch } = session.native
-      const state =
-        (await isComplete()) &&
-        (await this.#load(this.#context, this.#fold, this.#input, { ...QUIET, signal }, false))
-      if (state && (await isComplete())) {
-        this.#noteRebuilt(deletionEpoch)
-        return state
-      }
-    } catch (error) {
-      // The error may quote personal data.
-      why = isTemporary(error)
-        ? 'the store was unavailable during its rebuild. Compact again'
-        : 'its rebuild failed. Check that apply can handle the remaining events, and start the projection again'
-    }
-    this.#isRebuilding = false
-    if (skipped) skipped.count = skippedBefore
-    if (signal.aborted || session.closed || !isFirstWarningOf(this, 'deleted data'))
-      return undefined
-    warn(
-      'TETRALOG_PROJECTION_OUTDATED',
-      `${titleOf(this.#fold)} may still have deleted or redacted data in memory, because ${why}.`,
-    )
-    return undefined
-  }
-
-  #noteRebuilt(deletionEpoch: number): void {
+    const state = await this.#load(this.#context, this.#fold, this.#input, { signal }, partial)
     this.#isRebuilding = false
     this.#deletionEpoch = deletionEpoch
     this.#unsaved += this.#fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY
+    return state
+  }
+
+  /** Whether the state reflects all deletions, redactions and undeletions that this process knows of. */
+  get isAtEpoch(): boolean {
+    return this.#context.session.native.deletionEpoch === this.#deletionEpoch
+  }
+
+  refreshSoon(): void {
+    // A failed check is repeated, and a failed rebuild stops the projection.
+    if (!this.isAtEpoch) this.#projection.refresh().catch(() => {})
+  }
+
+  /** Advances the state to the current deletion epoch. Returns false instead if it may have read events that have changed. */
+  async advanceEpoch(): Promise<boolean> {
+    const { native } = this.#context.session
+    const [before, { deletionEpoch }] = [this.#deletionEpoch, native]
+    if (await this.#isOutdated(before, native.newest())) return false
+    if (this.#deletionEpoch === before) this.#deletionEpoch = deletionEpoch
+    return true
   }
 
   /** Saves the final state and unregisters the projection. Nothing is saved if it stopped with an `error`. */
@@ -267,13 +230,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
 
   async #handle(request: ProjectionRequest): Promise<RequestOutcome> {
     if (request.to === 'report') return DONE
-    if (request.to === 'renew') return this.#renew().then(() => DONE)
+    if (request.to === 'renew') return this.#projection.refresh().then(() => DONE)
     if (request.to === 'pass') return this.#catchUpForExpiry(request.position).then(() => DONE)
-    if (request.to === 'lack') {
-      this.#stopSaving()
-      return DONE
-    }
     if (!this.#hasBegun) return TRY_LATER
+    await this.#projection.refresh()
     await this.#projection.reach(request.position)
     if (this.key === undefined || request.to === 'reach') return DONE
     if (this.#input.skipped?.count) return failed(HAS_SKIPPED)
@@ -292,37 +252,40 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     else this.#mustRepeatStart = true
   }
 
-  /** Stops saving a state that may lack events, so that it cannot replace the complete state of another node. */
-  #stopSaving(): void {
-    this.#maySave = false
-    warn(
-      'TETRALOG_READ_MODEL_PARTIAL',
-      `The projection '${this.fold}' may lack events, because a retention rule on another node hid some before it reached them: close it, and call project() again.`,
-    )
-  }
-
   /** Loads the saved state, if there is one, and records the start with the writer. */
   async #begin(partial: boolean): Promise<StateAtOffset<S> | undefined> {
     refuseInvalidFilters(this.#context.session, this.filters)
+    const { session } = this.#context
+    // An outdated epoch would make the projection rebuild for deletions that it has never seen.
+    if (!session.native.catchUpNow()) await readHead(session)
+    this.#deletionEpoch = session.native.deletionEpoch
     if (this.key !== undefined) await this.#findKey()
     const { key } = this
     const read = () => findSnapshots(this.#context, this.#fold, this.#input, {})
     let snapshot: StateAtOffset<S> | undefined
     let seen = -1
+    const refuseIncomplete = async (): Promise<void> => {
+      const hidden = await this.#input.hiddenAfter(snapshot?.offset ?? -1, {}, this.#fold.name)
+      if (hidden !== undefined) throw hidden
+    }
     do {
       this.#mustRepeatStart = false
       const [plain, encrypted] = await read()
       snapshot = newer([plain, encrypted])
       // Only the plain state counts for retention, because an erasure can destroy the encrypted one.
       const after = plain?.offset ?? -1
-      const loss = partial
-        ? undefined
-        : await lossAmong(this.#context.session, this.filters, { after })
-      if (loss !== undefined) throw loss
-      if (key === undefined) continue
+      if (key === undefined) {
+        if (!partial) await refuseIncomplete()
+        continue
+      }
       if (plain === undefined) await this.#refuseUnreadable(key)
       const start = { key, name: this.fold, filters: this.filters, position: after, partial, seen }
-      const savedSince = await this.#registerStart(start).catch(async (error: unknown) => {
+      const register = async () => {
+        // A projection that is refused must leave no record, because a record says that it lacks nothing.
+        if (!partial) await refuseIncomplete()
+        return this.#registerStart(start)
+      }
+      const savedSince = await register().catch(async (error: unknown) => {
         const [saved] = hasCode(error, 'ERR_HISTORY_HIDDEN') ? await read() : []
         if (saved === undefined || saved.offset <= after) throw error
         return saved.offset
@@ -332,8 +295,6 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       this.#mustRepeatStart = true
       this.#context.recentStates.delete(key)
     } while (this.#mustRepeatStart)
-    if (key === undefined && !partial && this.#context.session.native.hasExpired)
-      await warnOfOmitted(this.#context, this.#fold, this.#input, -1)
     if (key !== undefined && this.#maySave) this.#startHeartbeat(key)
     this.#hasBegun = true
     return snapshot
@@ -367,8 +328,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   /**
-   * Reports once a day that the projection is running, even if no events arrive, so that retention rules keep waiting
-   * for it.
+   * Reports once a day that the projection is running, even if no events arrive, so that other nodes do not list it
+   * as stopped.
    */
   #startHeartbeat(key: StateKey): void {
     const { time, writer } = this.#context
@@ -386,24 +347,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     })
     void this.#heartbeat.run(async () => {
       await writer.call(TOUCH_PROJECTION, key)
-      return this.#maySave ? DAY_MS : Infinity
+      return DAY_MS
     }, DAY_MS)
-  }
-
-  /**
-   * Advances the state to the current deletion epoch. If the new deletions affect events that the projection may have
-   * read, this starts a rebuild. The compaction does not wait for the rebuild.
-   */
-  async #renew(): Promise<void> {
-    const { session } = this.#context
-    const { deletionEpoch } = session.native
-    if (!(await this.#isOutdated(this.#deletionEpoch, session.native.newest())))
-      this.#deletionEpoch = deletionEpoch
-    // This rejects only if the projection has failed, which it reports itself.
-    else
-      this.#projection
-        .replace((signal) => this.#withoutDeleted(deletionEpoch, signal))
-        .catch(() => {})
   }
 
   /**
@@ -421,7 +366,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   }
 
   async #saveNow(isNeeded: boolean): Promise<void> {
-    const { session, info } = this.#context
+    const { info } = this.#context
     const count = this.#unsaved
     if (this.key === undefined || (count === 0 && !isNeeded) || !this.#maySave || info.readOnly)
       return
@@ -429,16 +374,10 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (this.#input.skipped?.count || this.#isRebuilding) return
     const snapshot = this.#projection.current()
     // Serialise before the first `await`, because the projection keeps applying events.
-    const write = this.#copy(this.key, snapshot, this.#deletionEpoch)
-    if (!(await this.#isOutdated(this.#deletionEpoch, snapshot.offset))) {
-      if (await write()) this.#unsaved -= count
-    } else if (isNeeded) {
-      // Deleted events stay in the running state, but must never be saved, so a clean state is loaded instead.
-      const { deletionEpoch } = session.native
-      const state = await this.#load(this.#context, this.#fold, this.#input, QUIET, false)
-      if (!(await this.#isOutdated(deletionEpoch, state.offset)))
-        await this.#copy(this.key, state, deletionEpoch)()
-    }
+    const deletionEpoch = this.#deletionEpoch
+    const write = this.#copy(this.key, snapshot, deletionEpoch)
+    const isValid = !(await this.#isOutdated(deletionEpoch, snapshot.offset))
+    if (isValid && (await write())) this.#unsaved -= count
   }
 
   /**

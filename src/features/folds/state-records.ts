@@ -29,8 +29,6 @@ import type { StateLog } from '../../log/state/state-log.js'
  */
 const MAX_QUERY_STATES = 64
 export const DAY_MS = 24 * 3_600_000
-/** How long retention rules wait for a projection that is not running. */
-export const MAX_IDLE_MS = 7 * DAY_MS
 
 /** An event that has expired. */
 export interface HiddenEvent {
@@ -107,12 +105,12 @@ export class StateRecords {
   }
 
   /**
-   * Returns the key of the most recently used projection that has the same fold, and the same filters in another order.
-   * Returns undefined if `key` itself belongs to a projection.
+   * Returns the key of the most recently used projection that has the same fold and filters, in whatever order.
+   * That is `key` itself if it belongs to a projection.
    */
-  async otherKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
+  async projectionKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
     const records = await (isReadOnly ? this.#readAll() : this.#load().catch(() => this.#readAll()))
-    if (records.get(key)?.projection !== undefined) return undefined
+    if (records.get(key)?.projection !== undefined) return key
     const [name, wanted] = [key.split('\0')[2], canonicalKey(key)]
     const isSame = ([other, record]: [StateKey, StateRecord]): boolean => {
       if (record.name !== name || record.projection === undefined) return false
@@ -218,19 +216,23 @@ export class StateRecords {
 
   /**
    * Removes the states of idle projections where a fold has too many. A state that is the only record of expired events
-   * is kept for as long as retention rules would wait for it.
+   * is kept. `beforeRemoval` gets each record that is about to go.
    */
-  async removeExcess(isRunning: (key: StateKey) => boolean): Promise<void> {
+  async removeExcess(
+    isRunning: (key: StateKey) => boolean,
+    beforeRemoval: (record: StateRecord) => Promise<unknown> | undefined,
+  ): Promise<void> {
     const idle = [...(await this.#load())].filter(([key]) => !isRunning(key))
     idle.sort(([, one], [, other]) => other.usedAt - one.usedAt)
     const counts = new Map<string, number>()
-    const isExcess = ([, { name, usedAt, projection }]: (typeof idle)[number]): boolean => {
+    const isExcess = ([, { name, projection }]: (typeof idle)[number]): boolean => {
       const count = (counts.get(name) ?? 0) + 1
       counts.set(name, count)
-      const isNeeded = projection?.hidden !== undefined && usedAt + MAX_IDLE_MS > this.#time.now()
-      return count > MAX_QUERY_STATES && !isNeeded
+      return count > MAX_QUERY_STATES && projection?.hidden === undefined
     }
-    await Promise.all(idle.filter(isExcess).map(([key]) => this.remove(key)))
+    const excess = idle.filter(isExcess)
+    await Promise.all(excess.map(([, record]) => beforeRemoval(record)))
+    await Promise.all(excess.map(([key]) => this.remove(key)))
   }
 
   /** Removes a state of `load()` or `execute()`, unless a projection has started to use it. */
@@ -304,7 +306,8 @@ export class StateRecords {
     for await (const page of this.#state.list('model', '')) {
       for (const { name, value } of page) {
         if (name === ALL_RECORDED) this.#hasMarker = true
-        else all.set(name as StateKey, decodeStateRecord(value))
+        else if (name.startsWith(STATES_OF_QUERIES))
+          all.set(name as StateKey, decodeStateRecord(value))
       }
     }
     return all

@@ -1,9 +1,11 @@
 // Implements `store.export()`, which writes events to a file or stream.
 
+import { coded } from '../../base/errors.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import { encryptionMissing } from '../../log/personal/codec/envelope.js'
 import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
+import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { RecordedEvent, Transferred } from '../../types/index.js'
@@ -17,10 +19,13 @@ import { untilStopped } from './until-stopped.js'
 // Lines are collected up to about this length before they are written.
 const CHUNK_CHARACTERS = 256 * 1024
 
+const INCOMPLETE =
+  'Events that the export may match have expired or were lost, so a store that imports it would compute wrong states. To move the store, make a backup. To export the remaining events, pass partial: true (--partial).'
+
 export async function exportEvents(
   store: StoreContext & Partial<Pick<WriterContext, 'directory'>>,
   target: string | NodeJS.WritableStream,
-  { format, filters, subject, signal, onProgress }: ReturnType<typeof exportOptions>,
+  { format, filters, partial, subject, signal, onProgress }: ReturnType<typeof exportOptions>,
   upTo?: number,
 ): Promise<Transferred> {
   signal?.throwIfAborted()
@@ -30,13 +35,14 @@ export async function exportEvents(
     throw encryptionMissing('options.subject', subject)
   const head = upTo ?? (await readHead(session))
   const window = { asOf: head, decrypt: false, ...(signal && { signal }) }
-  const query = new LogQuery(
-    session,
-    // The query checks mixed fields itself.
-    personal?.blind(filters, 'options.match', []) ?? filters,
-    window,
-    true,
-  )
+  // The query checks mixed fields itself.
+  const blinded = personal?.blind(filters, 'options.match', []) ?? filters
+  const query = new LogQuery(session, blinded, window, true)
+  const refuseIncomplete = async (): Promise<void> => {
+    if (partial || (await countMissed(session, blinded, { asOf: head })) === 0) return
+    throw coded('ERR_HISTORY_HIDDEN', INCOMPLETE, { entity: '', version: -1 })
+  }
+  await refuseIncomplete()
   const skipped = new SkippedEvents('The export')
   const progress = new ProgressReport(onProgress)
   const { write: writeStored, writeChanged } = FORMATS[format]
@@ -72,6 +78,8 @@ export async function exportEvents(
       }
       progress.share = ((events.at(-1)?.position ?? 0) + 1) / (head + 1)
     }
+    // Events may have expired during the export.
+    await refuseIncomplete()
     yield flush()
   }
 

@@ -7,7 +7,13 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import { directoryOf, isUrl } from '../../base/validate/directory.js'
-import { type Fields, oneOf, optionalSignal, readFields } from '../../base/validate/options.js'
+import {
+  boolean,
+  type Fields,
+  oneOf,
+  optionalSignal,
+  readFields,
+} from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import { matchFilters } from '../../log/append/conditions.js'
 import { checkSubject } from '../../log/personal/codec/envelope.js'
@@ -64,13 +70,17 @@ export function importOptions(options: TransferOptions | undefined): CheckedTran
   return checked(readFields(options ?? {}, 'options', KEYS))
 }
 
-export function exportOptions(
-  options: ExportOptions | undefined,
-): CheckedTransfer & { readonly filters: readonly CheckedFilter[]; readonly subject?: string } {
-  const fields = readFields(options ?? {}, 'options', [...KEYS, 'match', 'subject'])
+export function exportOptions(options: ExportOptions | undefined): CheckedTransfer & {
+  readonly filters: readonly CheckedFilter[]
+  readonly partial: boolean
+  readonly subject?: string
+} {
+  const fields = readFields(options ?? {}, 'options', [...KEYS, 'match', 'partial', 'subject'])
   const { match } = fields
   const filters = match === undefined ? EVERYTHING : matchFilters(match, 'options.match')
   // An undefined subject must not turn a request for one person's data into an export of everything.
   const subject = 'subject' in (options ?? {}) && checkSubject(fields.subject, 'options.subject')
-  return { ...checked(fields), filters, ...(subject && { subject }) }
+  // A person's export is no basis for states, and asks only for what the store still has.
+  const partial = boolean(fields.partial ?? false, 'options.partial') || subject !== false
+  return { ...checked(fields), filters, partial, ...(subject && { subject }) }
 }

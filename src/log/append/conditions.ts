@@ -11,14 +11,23 @@ import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
 
 /**
- * Rewrites the filters of a condition before they are packed, in a store with encrypted fields. `afterAt` is the offset
+ * Gets the filters of a condition before they are packed, and rewrites them in a store with encrypted fields. `afterAt` is the offset
  * of the condition's `after` in the buffer.
  */
 export type ConditionHook = (
   filters: readonly CheckedFilter[],
   afterAt: number,
   argument: string,
+  isOfFold: boolean,
 ) => readonly CheckedFilter[]
+
+const ofFolds = new WeakSet<object>()
+
+/** Marks the condition of a command over a query. Its fold has already recorded which events it needs, if any. */
+export function markAsOfFold(condition: unknown): void {
+  const { match } = Object(condition) as { readonly match?: unknown }
+  if (typeof match === 'object' && match !== null) ofFolds.add(match)
+}
 
 /** Writes the conditions, and returns their number. */
 export function writeConditions(packer: Packer, unless: unknown, hook?: ConditionHook): number {
@@ -52,7 +61,8 @@ function writeCondition(
     after === undefined ? -1 : integer(after, `${argument}.after`, -1, Number.MAX_SAFE_INTEGER),
   )
   const filters = matchFilters(match, `${argument}.match`)
-  writeFilters(packer, hook?.(filters, afterAt, `${argument}.match`) ?? filters)
+  const isOfFold = ofFolds.has(match as object)
+  writeFilters(packer, hook?.(filters, afterAt, `${argument}.match`, isOfFold) ?? filters)
 }
 
 /**

@@ -48,11 +48,6 @@ export class Session {
   declarations: KnownDeclarations | undefined
   /** Set if the program has given the store schemas. */
   requiredFields: RequiredFields | undefined
-  /**
-   * Whether a subscription may still warn of missed events. A store warns only once, because a server's clients open
-   * many subscriptions.
-   */
-  warnsOfMissed = true
   readonly health = new Health()
   /** Limits the store's reads on the thread pool. It is undefined in a client, whose server limits them. */
   readonly turns: ReadTurns | undefined

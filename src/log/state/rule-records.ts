@@ -20,8 +20,6 @@ export interface CheckedRule extends RetentionRule {
 
 /** The properties of a state that determine which hidden events it needs. */
 export interface StateDependencies {
-  /** The name of its snapshots. */
-  readonly name?: string | undefined
   /** The facts that it depends on, or undefined for all. */
   readonly facts?: readonly string[] | undefined
 }
@@ -105,16 +103,15 @@ export class RuleRecords {
    * Returns the names of the rules that expire nothing that a state needs. It lists only rules with tombstones from
    * older releases, because those tombstones do not record which facts expired.
    */
-  async unrelatedTo({ name: snapshot, facts }: StateDependencies): Promise<string[]> {
+  async unrelatedTo({ facts }: StateDependencies): Promise<string[]> {
     const unrelated: string[] = []
+    if (facts === undefined) return unrelated
     const isElsewhere = (filter: CheckedFilter): boolean =>
-      filter.fact !== undefined && !facts?.some((fact) => admits(filter, 'fact', fact))
+      filter.fact !== undefined && !facts.some((fact) => admits(filter, 'fact', fact))
     for await (const page of decoded(this.#state.list('retention', ''))) {
       for (const rule of page) {
         const taking = legacyScopeOf(rule)
         if (taking === undefined || !(await this.#hasLegacyHidden(rule.name))) continue
-        const isBehind = facts === undefined && taking.behindSnapshot !== undefined
-        if (isBehind && taking.behindSnapshot === snapshot) continue
         if (taking.match.every(isElsewhere)) unrelated.push(rule.name)
       }
     }

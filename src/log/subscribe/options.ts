@@ -3,7 +3,13 @@
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { isDateValue } from '../../base/validate/clock.js'
-import { integer, numberAdvice, optionalSignal, readFields } from '../../base/validate/options.js'
+import {
+  boolean,
+  integer,
+  numberAdvice,
+  optionalSignal,
+  readFields,
+} from '../../base/validate/options.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { checkFilters, EVERYTHING } from '../read/filter.js'
 import { LogQuery } from '../read/query.js'
@@ -24,13 +30,15 @@ export function followedFilters(value: unknown, argument: string): readonly Chec
 
 export function subscribeOptions(options: unknown): {
   start: FollowStart | 'now'
+  partial: boolean
   signal?: AbortSignal
 } {
-  if (options === undefined) return { start: -1 }
-  const given = readFields(options, 'options', ['from', 'after', 'signal'])
+  if (options === undefined) return { start: -1, partial: false }
+  const given = readFields(options, 'options', ['from', 'after', 'partial', 'signal'])
   refuseTwoStarts(given as object, 'options.after')
   const signal = optionalSignal(given.signal)
-  return { start: startOf(given), ...(signal === undefined ? undefined : { signal }) }
+  const partial = boolean(given.partial ?? false, 'options.partial')
+  return { start: startOf(given), partial, ...(signal === undefined ? undefined : { signal }) }
 }
 
 export function startOf({

@@ -3,12 +3,12 @@
 
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
-import { invalidArgument, subscriptionClosed } from '../../base/errors.js'
+import { coded, invalidArgument, subscriptionClosed } from '../../base/errors.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
+import { EVENTS_MISSED, MissedCheck } from '../../base/missed-check.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
 import { isThenable } from '../../base/thenable.js'
 import { strictMethods } from '../../base/validate/arity.js'
-import { warn } from '../../base/warnings.js'
 import type {
   Checkpoint,
   EventType,
@@ -33,6 +33,15 @@ const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: 
  */
 const IDLE_EVENTS = 4096
 
+interface Settings {
+  readonly partial: boolean
+  readonly signal: AbortSignal | undefined
+  readonly idleEvents: number
+}
+
+export const eventsMissed = (): Error =>
+  coded('ERR_HISTORY_HIDDEN', EVENTS_MISSED, { entity: '', version: -1 })
+
 export function subscribe<E extends EventType>(
   session: Session,
   match: unknown,
@@ -41,7 +50,7 @@ export function subscribe<E extends EventType>(
 ): Subscription<E> {
   const given = followedFilters(match, 'filter')
   const filters = session.personal?.blind(given, 'filter', 'waits') ?? given
-  const { start, signal } = subscribeOptions(options)
+  const { start, partial, signal } = subscribeOptions(options)
   session.refuseIfClosed()
   const present = resolveStart(session, start)
   const follower = new Follower<E>(session, filters, present, signal)
@@ -49,8 +58,7 @@ export function subscribe<E extends EventType>(
     follower,
     session,
     isThenable(present) ? undefined : checkpointBefore(present),
-    signal,
-    idleEvents,
+    { partial, signal, idleEvents },
   )
 }
 
@@ -61,12 +69,9 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly #checkpointAt: (position: number) => Checkpoint | undefined
   /** The last known checkpoint before the current batch. Nothing matches between it and the batch. */
   #before: Checkpoint | undefined
-  readonly #session: Session
-  /**
-   * The number of missed events that causes no warning. A subscription from the start of the log is expected to miss
-   * expired events, so this is undefined until it has caught up. It is infinite once the program has read `missed`.
-   */
-  #toleratedMisses: number | undefined
+  readonly #path: string | undefined
+  readonly #missedCheck: MissedCheck
+  #missedInBatch = 0
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
   /** The current batch, and the number of its events that were delivered. */
@@ -81,15 +86,14 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     follower: Follower<E>,
     session: Session,
     start: number | Checkpoint | undefined,
-    signal?: AbortSignal,
-    idleEvents = IDLE_EVENTS,
+    { partial, signal, idleEvents }: Settings,
   ) {
     this.#follower = follower
     this.#idleEvents = idleEvents
     this.#checkpointAt = session.checkpoints()
     this.#before = typeof start === 'string' ? start : undefined
-    this.#session = session
-    this.#toleratedMisses = start === -1 || start === '' ? undefined : 0
+    this.#path = session.path
+    this.#missedCheck = new MissedCheck(partial, start === -1 || start === '')
     this.caughtUp = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
@@ -155,12 +159,14 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
         this.#emitter.emit('caughtUp', this.position)
       }
       const before = this.position
-      this.#warnOfMissed(before)
+      const missedBefore = this.#follower.missed.found
       const batch = await this.#follow(idleEvents)
       if (batch === undefined) {
         this.#end(subscriptionClosed())
         return false
       }
+      this.#missedInBatch = this.#follower.missed.found - missedBefore
+      if (this.#missedCheck.refuses(this.#missedInBatch, batch.live)) throw eventsMissed()
       this.#before = this.#batch.checkpoint ?? this.#before
       this.#batch = batch
       this.#delivered = 0
@@ -176,22 +182,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     }
   }
 
-  #warnOfMissed(position: number): void {
-    if (!this.#session.warnsOfMissed) return
-    const missed = this.#follower.missed.upTo(position)
-    if (this.#isLive) this.#toleratedMisses ??= missed
-    if (missed <= (this.#toleratedMisses ?? missed)) return
-    this.#session.warnsOfMissed = false
-    warn(
-      'TETRALOG_EVENTS_MISSED',
-      `A subscription has skipped events up to position ${position} that may match it, because they expired before it reached them, or were lost to damage. Keep events for longer, or check subscription.missed in its loop. This warning appears once.`,
-    )
-  }
-
   #follow(idleEvents: number): Promise<FollowedBatch<E> | undefined> {
     if (!channels.subscription.hasSubscribers) return this.#follower.next(idleEvents)
     const start: SubscriptionTrace = {
-      path: this.#session.path,
+      path: this.#path,
       events: 0,
       position: this.position,
       live: this.#isLive,
@@ -245,7 +239,6 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   get missed(): number {
-    this.#toleratedMisses = Infinity
     return this.#follower.missed.upTo(this.position)
   }
 
@@ -255,6 +248,11 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
    */
   static missedUpTo(subscription: object, position: number): number {
     return #follower in subscription ? subscription.#follower.missed.upTo(position) : 0
+  }
+
+  /** Returns the number of events that the last batch has skipped. */
+  static missedIn(subscription: object): number {
+    return #missedInBatch in subscription ? subscription.#missedInBatch : 0
   }
 
   get live(): boolean {
@@ -311,4 +309,4 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
 
 strictMethods(LogSubscription.prototype)
 
-export const { isAtEnd, missedUpTo } = LogSubscription
+export const { isAtEnd, missedIn, missedUpTo } = LogSubscription

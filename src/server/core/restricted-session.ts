@@ -11,7 +11,7 @@ import { countPurged } from '../../log/read/missed.js'
 import { ReadTurns } from '../../log/read/read-turns.js'
 import { Session, type WaitingRead } from '../../log/read/session.js'
 import { readLatest } from '../../log/read/single-events.js'
-import { streamSpec } from '../../log/read/spec.js'
+import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { WakeUps } from '../../log/read/wake-ups.js'
 import type { NativeRead, NativeStore } from '../../native/binding.js'
 import type { Engine } from '../../native/engine.js'
@@ -26,7 +26,6 @@ export class RestrictedSession extends Session {
   readonly restriction: Restriction
   readonly deletions: OwnDeletions
   readonly #whole: Session
-  override warnsOfMissed = false
 
   constructor(whole: Session, restriction: Restriction) {
     const turns = new ReadTurns(false)
@@ -166,6 +165,17 @@ function restrictedEngine(
       const own = narrowed(spec, packed)
       return turns.once(() => search(own))
     }
+  // A stream that has expired whole must not look new to its tenant. Once it is purged, its scope is unknown.
+  async function mayHaveOwned(entity: string): Promise<boolean> {
+    if (restriction.hasEntities || (await addon.versionAsync(entity)) >= 0) return false
+    const own = { entity: [{ exact: entity }] }
+    const count = (spec: Uint8Array) => turns.once(() => addon.missed(spec))
+    // An empty list of scopes matches only purged events.
+    const purged = new Uint8Array(querySpec([{ ...own, scope: [] }], {}, undefined))
+    return (
+      (await count(narrowed(querySpec([own], {}, undefined), packed))) + (await count(purged)) > 0
+    )
+  }
   return withoutNamesInErrors<Engine>({
     read: (spec) => restrictedRead(addon.read(narrowed(spec, packed)) as NativeRead),
     readNow: (spec, out) => addon.readNow(narrowed(spec, packed), out),
@@ -185,10 +195,11 @@ function restrictedEngine(
       const own = await newestOf(entity)
       return own === (await addon.versionAsync(entity)) ? Math.max(own, last) : own
     },
-    newestExpired: async (entity, ...rest) =>
-      restriction.names(entity) || (await newestOf(entity)) >= 0
-        ? addon.newestExpired(entity, ...rest)
-        : -1,
+    async newestExpired(entity, ...rest) {
+      const isOwn =
+        restriction.names(entity) || (await newestOf(entity)) >= 0 || (await mayHaveOwned(entity))
+      return isOwn ? addon.newestExpired(entity, ...rest) : -1
+    },
     newestExpiredNow: (entity, ...rest) =>
       restriction.names(entity) ? addon.newestExpiredNow(entity, ...rest) : null,
     async isChangedSince(_, since) {

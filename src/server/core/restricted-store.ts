@@ -23,13 +23,15 @@ import {
   READ_BINDING,
 } from '../../features/encryption/calls.js'
 import { ENCRYPT_DROPPED } from '../../features/encryption/declaration-calls.js'
-import { REFUSE_LOST_STATE } from '../../features/folds/calls.js'
+import { MAY_OWN_PURGED, REFUSE_LOST_STATE } from '../../features/folds/calls.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf, hasFlag, viewOf } from '../../log/append/packed.js'
 import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
 import { OwnContention } from '../../log/contention.js'
 import type { StoreContext } from '../../log/context.js'
 import { StoreInfo } from '../../log/info.js'
+import { type Need, NOTE_NEED } from '../../log/needs.js'
+import { checkFilters } from '../../log/read/filter.js'
 import { StateLog } from '../../log/state/state-log.js'
 import { overRpc } from '../../log/state/values.js'
 import type { Writer } from '../../log/writer.js'
@@ -85,7 +87,7 @@ const ownKey = ({ digest }: Restriction, key: string): string => `${digest} ${ke
 
 function restrictedContext(whole: StoreContext, restriction: Restriction): StoreContext {
   const session = new RestrictedSession(whole.session, restriction)
-  const writer = restrictedWriter(whole.writer, restriction)
+  const writer = restrictedWriter(whole.writer, session)
   const queue = new AppendQueue(
     whole.shared?.maxPayloadBytes ?? Number.NaN,
     undefined,
@@ -157,7 +159,8 @@ async function checkErasure(
   throw coded('ERR_FORBIDDEN', message, { needed: 'read' })
 }
 
-function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
+function restrictedWriter(whole: Writer, session: RestrictedSession): Writer {
+  const { restriction } = session
   const { packed, spelled } = restriction
   let addedBytes = 0
   const append = async (submission: Uint8Array): Promise<Uint8Array> => {
@@ -199,6 +202,9 @@ function restrictedWriter(whole: Writer, restriction: Restriction): Writer {
     [ENCRYPT_DROPPED, (field) => whole.call(ENCRYPT_DROPPED, field).catch(withoutOwners)],
     // A limited token saves no state, so it cannot have lost any.
     [REFUSE_LOST_STATE, async () => {}],
+    [MAY_OWN_PURGED, (filters) => session.mayOwnPurged(checkFilters(filters, 'over'))],
+    // Nor can it use a snapshot, so no rule may take its fold for one that has them.
+    [NOTE_NEED, (need: Need) => whole.call(NOTE_NEED, { ...need, fold: undefined })],
   ])
   return {
     isOverRpc: true,

@@ -91,7 +91,7 @@ class Feed {
    */
   async #followUntilStalled(isTaken: IsTaken): Promise<void> {
     const options = { from: this.#next, signal: this.#exchange.signal }
-    const subscription = this.#store.subscribe(this.#filter, options)
+    const subscription = this.#store.subscribe(this.#filter, { ...options, partial: true })
     const writer = new ProtoWriter()
     const isSent = async (): Promise<boolean> =>
       (await isTaken(this.#exchange.send(writer.take()))) && !this.#exchange.isOver

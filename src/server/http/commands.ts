@@ -7,6 +7,7 @@ import { idempotencyKeyOfCommand } from '../../features/folds/commands/execute.j
 import { checkFactsOf } from '../../features/folds/fold.js'
 import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../features/folds/input.js'
 import { skipExpired } from '../../features/snapshots/expired.js'
+import { markAsOfFold } from '../../log/append/conditions.js'
 import { appendOnce, receiptFor } from '../../log/append/idempotency.js'
 import type { StoreContext } from '../../log/context.js'
 import { checkFilters } from '../../log/read/filter.js'
@@ -18,7 +19,7 @@ import { admitAppend, sendReceipt } from './appending.js'
 import { FILTERED_BODY, readObject, readPosted } from './bodies.js'
 import { matchOf } from './filters.js'
 import { guardedAppender, guardHeaders } from './guards.js'
-import { hiddenIn, warnIfOmitting } from './hidden-history.js'
+import { hiddenIn } from './hidden-history.js'
 import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
 import type { HttpCall } from './route.js'
 
@@ -42,13 +43,14 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
   exchange.session?.refuseIfStale(key !== undefined)
   const bounds: Bounds = { signal: exchange.signal, ...(body.asOf !== undefined && { asOf }) }
   const refuseHidden = async (): Promise<void> => {
-    const hidden = partial ? undefined : await hiddenIn(context, input, name, bounds)
+    const hidden = partial ? undefined : await hiddenIn(context, input, bounds)
     if (hidden !== undefined) throw hidden
   }
   const headers = key && guardHeaders(context)
   await refuseHidden()
-  if (!partial && context.session.native.hasExpired)
-    await warnIfOmitting(call.whole, context, input, bounds)
+  // The fold has no snapshots here, so its name would only mislead a rule with `behindSnapshot`.
+  if (!partial && call.right !== 'read')
+    await input.noteNeed(undefined, name !== undefined || key !== undefined)
 
   const range = await input.rangeAfter(after, bounds)
   let offset = after
@@ -78,7 +80,7 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
     const awaitsBucket = key !== undefined && context.durability.level === 'default'
     if (awaitsBucket && receipt) await context.durability.after(() => receipt)
     // As in `load()`, the version of a partial state includes the expired events.
-    if (partial && !key && entity !== undefined && (await hiddenIn(context, input, name, bounds)))
+    if (partial && !key && entity !== undefined && (await hiddenIn(context, input, bounds)))
       offset = await skipExpired(context.session, entity, offset, bounds.asOf)
     return {
       ...(key !== undefined && call.right === 'read' && { mayAppend: false }),
@@ -142,6 +144,7 @@ export async function appendCommand(call: HttpCall): Promise<void> {
       'is empty: a command that decides on no events needs no request',
     )
   const decision = eventsOfDecision(body.events, entity) as readonly NewEvent[]
+  if (entity === undefined) for (const one of [body.unless].flat()) markAsOfFold(one)
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
   const appender = guardedAppender(call) ?? contextOf(call.store, 'execute')
   sendReceipt(call, await appendOnce(appender, key, events, options), '../')

@@ -44,7 +44,7 @@ function hidingRoute(
     ),
     'expect?': about(COUNT, 'The version that the named entity must have.'),
     'upTo?': about(COUNT, 'The last position to hide. Default: the head.'),
-    'partial?': about(FLAG, 'Goes ahead although SQL tables then lack expired events.'),
+    'partial?': about(FLAG, 'Goes ahead although states or SQL tables then lack expired events.'),
     'dryRun?': about(FLAG, 'Only counts.'),
     ...own,
   }

@@ -128,6 +128,11 @@ export const EVENT_ROUTES: readonly Route[] = [
     parameters: [
       ...SELECTION,
       ...LIST_PARAMETERS,
+      query(
+        'partial',
+        FLAG,
+        'For subscriptions: skips expired events, instead of ending with an error.',
+      ),
       header('Last-Event-ID', TEXT, 'For subscriptions: overrides after.'),
     ],
     answers: {

@@ -1,23 +1,26 @@
 // Subscriptions over HTTP, as server-sent events.
 import { invalidArgument } from '../../base/errors.js'
+import { MissedCheck } from '../../base/missed-check.js'
 import { clearInterval, setInterval, stringifyJson } from '../../base/platform.js'
 import { writeCloudEvent } from '../../features/transfer/cloud-events.js'
 import { contentBytes } from '../../log/read/event.js'
 import { readInTurns } from '../../log/read/read-turns.js'
 import { subscribeOptions } from '../../log/subscribe/options.js'
-import { missedUpTo } from '../../log/subscribe/subscription.js'
+import { eventsMissed, missedIn, missedUpTo } from '../../log/subscribe/subscription.js'
 import type { Filter, RecordedEvent, SubscribeOptions, Subscription } from '../../types/index.js'
 import { httpErrorOf, stopping } from '../core/problem.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
 import { lineWriterOf } from './event-lines.js'
 import { filterOf, matchOf } from './filters.js'
-import { countOf } from './parameters.js'
+import { countOf, flagOf } from './parameters.js'
 import { type PumpSource, pump } from './pump.js'
 import { EVENT_STREAM, formatOf, resumePointOf, seenAt } from './reading.js'
 import type { HttpCall } from './route.js'
 
 /** How a subscription is written. */
 interface Messages {
+  /** Set if the messages cannot say that events were missed. */
+  readonly missedCheck?: MissedCheck
   event(event: RecordedEvent, subscription: Subscription): string
   /** Follows a batch. `isEmpty` says that the position has moved without a match. */
   afterBatch(subscription: Subscription, isEmpty: boolean): string
@@ -38,7 +41,9 @@ export async function followEvents(call: HttpCall): Promise<void> {
     'Last-Event-ID',
   )
   const after = resumed ?? resumePointOf(parameters.get('after'), 'after') ?? -1
+  const isFromStart = [null, '', '-1'].includes(parameters.get('after'))
   const messages: Messages = {
+    missedCheck: new MissedCheck(flagOf(parameters, 'partial'), isFromStart),
     event: (event) =>
       format === undefined
         ? followers.messageOf(event, call.isLimited)
@@ -108,9 +113,11 @@ async function follow(
   let isWaiting = false
   const source: PumpSource<RecordedEvent> = {
     async *read() {
-      subscription = store.subscribe(match, { ...start, signal })
+      subscription = store.subscribe(match, { ...start, partial: true, signal })
       try {
         for await (const events of subscription.batches()) {
+          if (messages.missedCheck?.refuses(missedIn(subscription), subscription.live))
+            throw eventsMissed()
           isWaiting = false
           if (events.length > 0) yield events
           afterBatch = messages.afterBatch(subscription, events.length === 0)

@@ -19,7 +19,6 @@ import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
 import { waitFor, warnOfWait } from '../store-waits.js'
-import { warnOfRules } from '../timer-expiry.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
   CREATE_CONSUMER,
@@ -64,7 +63,6 @@ export async function createConsumer(
       isFilterOmitted: match === undefined,
       start: await start,
     })
-    await warnOfRules(context, name, { filters, due: options.due })
   }
   await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))
 }

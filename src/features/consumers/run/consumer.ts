@@ -85,7 +85,6 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
         ...this.delivery.runState(this.#ending !== undefined),
         missed: this.#reader.follower.missed.upTo(checkpoint),
         outage: { isOn: outage.isOn, firstSuccesses: outage.firstSuccesses },
-        hasCaughtUp: this.#reader.hasCaughtUp,
       }),
       openTimers: () => this.timers?.open ?? [],
       // A handler may not have awaited its appends, and the checkpoint must not be saved before they are durable. The

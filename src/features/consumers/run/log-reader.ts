@@ -3,7 +3,6 @@
 
 import type { Task } from '../../../base/loop/task.js'
 import { nextTick } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
 import { confirmingTask, mayConfirmLater } from '../../../log/bucket-durability.js'
 import { type FollowedBatch, Follower } from '../../../log/subscribe/follower.js'
 import type { DeliveryDurability, EventType, RecordedEvent } from '../../../types/index.js'
@@ -13,28 +12,22 @@ import { scheduleTimer } from './timers.js'
 
 export class LogReader {
   readonly follower: Follower<EventType>
-  /** Whether any run of the consumer has reached the end of the log. */
-  hasCaughtUp: boolean
   readonly #consumer: RunParts
   readonly #durability: DeliveryDurability | undefined
   readonly #confirming: Task
   #isLive = false
-  /** The consumer warns when its count of missed events exceeds this. */
-  #missedWithoutWarning: number
   /** The head of the log when the consumer last fell behind. */
   #catchUpTo: number | undefined
   #onRoom: (() => void) | undefined
 
   constructor(consumer: RunParts, durability: DeliveryDurability | undefined) {
-    const { context, record, missed, name } = consumer.state
+    const { context, record, name } = consumer.state
     this.#durability = durability
     this.#confirming = confirmingTask(`The consumer '${name}'`, () => consumer.onChange())
     // Timers and leased events are read again at delivery, so they need not be decrypted here.
     const decrypt = record.due || record.pull ? false : undefined
     this.follower = new Follower(context.session, record.filters, record.after, undefined, decrypt)
-    this.hasCaughtUp = record.hasCaughtUp === true
     this.#consumer = consumer
-    this.#missedWithoutWarning = missed
   }
 
   /** Whether it has reached the end of the log. */
@@ -126,21 +119,6 @@ export class LogReader {
     waiting.logReadTo = Math.max(waiting.logReadTo, upTo)
     this.#catchUpTo = live ? undefined : (this.#catchUpTo ?? context.session.native.newest())
     if (timers) timers.isBehind = upTo < (this.#catchUpTo ?? -1)
-    this.#warnOfMissed()
     this.#isLive = live
-    this.hasCaughtUp ||= live
-  }
-
-  /** Warns once per run about missed events. A new consumer ignores those that expired before it first caught up. */
-  #warnOfMissed(): void {
-    const { state } = this.#consumer
-    const missed = state.missed + this.follower.missed.found
-    if (missed <= this.#missedWithoutWarning) return
-    this.#missedWithoutWarning = this.hasCaughtUp ? Infinity : missed
-    if (!this.hasCaughtUp) return
-    warn(
-      'TETRALOG_EVENTS_MISSED',
-      `The consumer '${state.name}' missed events, because they expired before it reached them, or were lost to damage, or cannot be decrypted. store.consumers.get() reports how many. Run it more often, or change the retention rules to keep events for longer.`,
-    )
   }
 }

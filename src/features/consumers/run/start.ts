@@ -80,10 +80,6 @@ export async function prepare(
   const record: ConsumerRecord = {
     ...stored,
     ...{ after, since, order, filters, due, pull, waiting: kept?.waiting, timers: kept?.timers },
-    // Version 0.1.0 did not store this field, so a record without it counts as caught up.
-    hasCaughtUp: stored
-      ? stored.hasCaughtUp !== false
-      : positionOf(after) >= session.native.newest(),
     outage: stored?.outage ?? { isOn: false, firstSuccesses: 0 },
     owner: writer.isOverRpc ? owner : undefined,
     leasing: pull && { ...stored?.leasing, leases: kept?.leasing?.leases ?? [], upTo: undefined },

@@ -23,8 +23,6 @@ export interface ConsumerRecord extends EventSelection, RunState {
   readonly ahead?: readonly number[] | undefined
   /** How many events expired before they were handled. */
   readonly missed?: number | undefined
-  /** Whether the consumer has ever reached the end of the log. From then on, a missed event raises a warning. */
-  readonly hasCaughtUp?: boolean | undefined
   /** A random id that changes with each reset. A key's record is valid only if it has the same id. */
   readonly since: string
   /**

@@ -289,11 +289,10 @@ export class ConsumerState {
     else if (isOutdated && left?.error === ERASED) this.waiting.put(key, left)
   }
 
-  /** Whether a planned save differs from what is stored, apart from its checkpoint and `hasCaughtUp`. */
+  /** Whether a planned save differs from what is stored, apart from its checkpoint. */
   #isOutdated({ record, keys, pages }: PlannedSave): boolean {
     if (keys.size + pages.size > 0 || this.#stored === undefined) return true
-    const textOf = (one: ConsumerRecord): string => stringifyJson({ ...one, hasCaughtUp: true })
-    return textOf(record) !== textOf(this.#stored)
+    return stringifyJson(record) !== stringifyJson(this.#stored)
   }
 
   async #store({ checkpoint, keys, pages, ...planned }: PlannedSave): Promise<void> {

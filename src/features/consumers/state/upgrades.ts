@@ -14,9 +14,12 @@ interface StoredConsumer {
   readonly timedPull?: unknown
   /** The owner, up to 0.4.0. */
   readonly holder?: unknown
+  /** Up to 0.4.0, this decided whether missed events caused a warning. */
+  readonly hasCaughtUp?: unknown
 }
 
-export function upgradedConsumer({ holder, timedPull, ...record }: StoredConsumer): object {
+export function upgradedConsumer(stored: StoredConsumer): object {
+  const { holder, timedPull, hasCaughtUp: _, ...record } = stored
   return {
     ...record,
     ...(holder !== undefined && { owner: holder }),

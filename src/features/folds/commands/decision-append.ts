@@ -1,5 +1,7 @@
 // The append of one decision. Its condition and its guard make it fail unless the decision's basis was right.
+
 import { perProcess, randomInt } from '../../../base/platform.js'
+import { markAsOfFold } from '../../../log/append/conditions.js'
 import { type Guard, UNSET } from '../../../log/append/guard.js'
 import type { PendingAppend } from '../../../log/append/pending-appends.js'
 import type { CommandAppend, ReadBack } from '../../../log/append/read-back.js'
@@ -59,6 +61,7 @@ export class DecisionAppend<S> implements CommandAppend {
       events: undefined,
     }
     const condition = input.condition(basis.offset)
+    if (condition.unless) markAsOfFold(condition.unless)
     const options = append ? { ...append, ...condition } : condition
     this.#end = context.shutdown.begin('commands')
     try {

@@ -118,7 +118,7 @@ async function readAndApply<S>(
     !isComplete &&
     entity !== undefined &&
     context.session.native.hasExpired &&
-    (await newestNeeded(context, entity, { name: fold.name, facts }, receipt.version - 1)) >= 0
+    (await newestNeeded(context, entity, { facts }, receipt.version - 1)) >= 0
   return lacksSome ? loadAfter(request, receipt) : applied(append, receipt, state, count)
 }
 

@@ -76,7 +76,11 @@ class Feed {
     } = this.#call
     const { view } = this.#request
     if (!(await this.#responses.flush())) return
-    const subscription = store.subscribe(this.#filters, { after: this.#position, signal })
+    const subscription = store.subscribe(this.#filters, {
+      after: this.#position,
+      partial: true,
+      signal,
+    })
     for await (const events of subscription.batches()) {
       const end = view.kind === 'stream' ? events.findIndex(isTombstone) : -1
       if (!(await this.#send(end < 0 ? events : events.slice(0, end)))) return

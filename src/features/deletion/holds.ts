@@ -1,0 +1,157 @@
+// Keeps a retention rule from expiring the events that consumers, SQL projections, folds and conditions need. All of
+// them are read from the state log, so they hold across processes and restarts. Projections in memory can save their
+// states instead, which folds/projection-registry.ts arranges.
+
+import type { Time } from '../../base/loop/time.js'
+import type { Need } from '../../log/needs.js'
+import { EVERYTHING } from '../../log/read/filter.js'
+import type { Session } from '../../log/read/session.js'
+import { querySpec } from '../../log/read/spec.js'
+import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
+import type { StateLog } from '../../log/state/state-log.js'
+import type { Effect, NewValue } from '../../log/writer.js'
+import {
+  type ConsumerRecord,
+  decodeConsumer,
+  nullIfLost,
+  readRecord,
+} from '../consumers/state/records.js'
+import { oldestUnfinished } from '../consumers/unfinished.js'
+import { mustReplay } from '../external-projections/outdated.js'
+import { type ExpiryStep, newestDue, spare } from '../folds/expiry-step.js'
+import { filterOf, holdNameOf, NeedRecords } from './need-records.js'
+
+/** The name of the hold for folds that may have no record yet. */
+const UNKNOWN_FOLDS = 'unknown-folds'
+
+export class Holds {
+  readonly needs: NeedRecords
+  readonly #session: Session
+  readonly #state: StateLog
+  readonly #time: Time
+
+  constructor(session: Session, state: StateLog, time: Time) {
+    this.needs = new NeedRecords(session, state, time)
+    this.#session = session
+    this.#state = state
+    this.#time = time
+  }
+
+  /**
+   * Returns the time until which rules wait for the records of folds. Call it before a rule is stored, because a rule
+   * that precedes the first call must be from a release without those records.
+   */
+  waitsUntil(): Promise<number> {
+    const rules = ruleRecords(this.#session, this.#state)
+    return this.needs.incompleteUntil(async () => (await rules.readable()).length > 0)
+  }
+
+  /** Spares the due events that are held. Call it last, because sparing one event keeps its entity from expiring whole. */
+  async spare(step: ExpiryStep, rule: CheckedRule): Promise<void> {
+    if (step.isDeadline) return
+    // Nothing is spared until all have been asked, so that each of several holds on an event is reported.
+    const ofConsumers = await this.#ofConsumers(step)
+    const needs = (await this.needs.list()).filter(
+      ({ by, fold }) => by !== 'stream' || fold === undefined || fold !== rule.behindSnapshot,
+    )
+    for (const need of needs) await this.#report(step, need)
+    if (await this.#isWaiting(step)) return spare(step, EVERYTHING, -1)
+    for (const { filters, after } of ofConsumers) await spare(step, filters, after)
+    const [ofAny, ofNamed] = [false, true].map((isNamed) =>
+      needs.filter(({ kind }) => (kind !== undefined) === isNamed),
+    ) as [Need[], Need[]]
+    for (const need of ofAny) await spare(step, [filterOf(need)], -1)
+    for (const need of ofNamed) await step.expiry.spareLasting(specOf(need))
+  }
+
+  /** Ends the hold of a fold or condition, or the wait for their records. Returns whether there was one. */
+  async release(name: string, effect: Effect): Promise<boolean> {
+    const commit = (value: NewValue) => effect.commit([value], true)
+    if (name !== UNKNOWN_FOLDS) return this.needs.remove(name, commit)
+    if ((await this.waitsUntil()) <= this.#time.now()) return false
+    await this.needs.endWait(commit)
+    return true
+  }
+
+  async #isWaiting(step: ExpiryStep): Promise<boolean> {
+    const until = await this.waitsUntil()
+    if (until <= this.#time.now()) return false
+    step.report({
+      name: UNKNOWN_FOLDS,
+      reason: `the store may not know all folds that need them, after an upgrade or a loss of state/. It waits until ${new Date(until).toISOString()} for your programs to use their folds and start their consumers. Once they all have, you can call retention.release('${UNKNOWN_FOLDS}').`,
+      isCurrent: async () => (await this.waitsUntil()) > this.#time.now(),
+    })
+    return true
+  }
+
+  async #report(step: ExpiryStep, need: Need): Promise<void> {
+    const { expiry } = step
+    const spec = specOf(need)
+    const held = await (need.kind === undefined
+      ? expiry.newest(spec)
+      : expiry.newestOfLasting(spec))
+    if (held === null) return
+    const name = holdNameOf(need)
+    step.report({ name, reason: reasonOf(need, name), isCurrent: () => this.needs.has(need) })
+  }
+
+  /** Reports the consumers that hold due events, and returns what to spare for them. */
+  async #ofConsumers(step: ExpiryStep) {
+    const held = []
+    for await (const page of this.#state.find('consumer', '')) {
+      for (const { name, value } of page) {
+        // Lost records whose names are unknown are covered by the wait.
+        if (name === '') continue
+        const record = value && decodeConsumer(value)
+        const given = record?.filters ?? EVERYTHING
+        // A field may have been renamed since the consumer last ran.
+        const filters = this.#session.personal?.withOtherNames(given, 'filter') ?? given
+        const newest = await newestDue(step, filters, { after: -1 })
+        if (newest === undefined) continue
+        const after = (await this.#oldestNeeded(name, record ?? null)) - 1
+        if (newest.position <= after) continue
+        held.push({ filters, after })
+        const isCurrent = async () => {
+          const present = await readRecord(this.#state, name).catch(nullIfLost)
+          return (await this.#oldestNeeded(name, present, newest.position)) <= newest.position
+        }
+        step.report({ name, reason: reasonOfConsumer(name, record), isCurrent })
+      }
+    }
+    return held
+  }
+
+  /** `record` is null if it is lost, and undefined if the consumer was removed. */
+  async #oldestNeeded(
+    name: string,
+    record: ConsumerRecord | null | undefined,
+    enough?: number,
+  ): Promise<number> {
+    if (!record) return record === null ? 0 : Infinity
+    if (record.isExternal && (await mustReplay(this.#session, record))) return 0
+    return oldestUnfinished(this.#state, name, record, enough)
+  }
+}
+
+const specOf = (need: Need): Uint8Array => querySpec([filterOf(need)], {}, undefined)
+
+function reasonOfConsumer(name: string, record: ConsumerRecord | undefined): string {
+  const remove = `remove it with consumers.delete('${name}').`
+  if (record === undefined)
+    return `the record of the consumer '${name}' is lost. Reset it with consumers.reset(), or ${remove}`
+  return record.isExternal
+    ? `the SQL projection '${name}' has not applied them. Run it, or ${remove}`
+    : `the consumer '${name}' has not finished them, or an earlier event. Run it, let its timers fire, and retry or skip its dead letters, or ${remove}`
+}
+
+function reasonOf({ by, fold, kind, facts }: Need, name: string): string {
+  const title = fold === undefined ? 'a fold without a name or snapshots' : `the fold '${fold}'`
+  const who = { stream: title, query: `${title} over a query`, condition: "an append's condition" }
+  const listed = facts?.map((fact) => `'${typeof fact === 'string' ? fact : fact.glob}'`).join(', ')
+  const events = `${listed === undefined ? 'all facts' : `the facts ${listed}`} of ${kind ? `'${kind}*'` : 'any entity'}`
+  const remedies = [
+    by === 'stream' && fold !== undefined && `add behindSnapshot: '${fold}' to the rule`,
+    by === 'condition' ? 'name only the facts that it needs' : 'list only the facts that it needs',
+  ].filter(Boolean)
+  return `${who[by]} needs ${events}. If it can do without them, ${remedies.join(', or ')}. Once no program needs them any more, call retention.release('${name}').`
+}
