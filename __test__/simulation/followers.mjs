@@ -113,7 +113,12 @@ export async function startFollowers(store, tenants, random, despiteOutages) {
     attempts: 1,
   })
   await despiteOutages(() =>
-    store.consumers.create('pulled', ASKED, { from: 'start', leaseMs: 1000, attempts: 1000 }),
+    store.consumers.create('pulled', ASKED, {
+      from: 'start',
+      leaseMs: 1000,
+      attempts: 1000,
+      retryDelayMs: [1, 20],
+    }),
   )
   const running = [
     follow(store.subscribe({}, { partial: true }), () => {}),
