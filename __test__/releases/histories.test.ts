@@ -116,7 +116,7 @@ describe('of 0.3.0', () => {
   })
 
   test('a store with a bucket is refused at its start until its vault has one', async () => {
-    allowWarnings('TETRALOG_BUCKET', 'TETRALOG_SETTINGS')
+    allowWarnings('TETRALOG_BUCKET')
     const fixture = new Fixture('0.3.0', 'deferred-purge')
     const bucket = bucketOf(fixture)
     await expect(withKeys(fixture, undefined, async () => {}, { bucket })).rejects.toThrow(
@@ -149,7 +149,7 @@ describe('of 0.3.0', () => {
     // The program that wrote the fixture is refused at its start, until it leaves the option out.
     const bucket = { ...bucketOf(fixture), deferPurge: true }
     await expect(openStore(fixture.path('store'), { bucket })).rejects.toThrow(/leave it out/)
-    expect(await erase('a', false)).toEqual(erasure(1, 'bucket'))
+    expect(await erase('a', false)).toEqual({ ...erasure(1, 'bucket'), until: expect.any(Date) })
     expect(await erase('a', true)).toEqual(erasure(0))
     expect(await erase('b', false)).toEqual(erasure(1))
   })

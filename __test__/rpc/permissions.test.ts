@@ -30,12 +30,12 @@ const TABLE: Record<Permission, string> = {
     catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
-    readEncryptedRanges readUnpurged readSetAside checkErasure`,
+    readEncryptedRanges readUnpurged readSetAside journalUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     bindVault declarePersonal encryptDropped addEncryptedRanges`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
+    declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

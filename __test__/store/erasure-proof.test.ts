@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test, vi } from 'vitest'
 import type { Fold, Store } from '../../index.js'
+import { NOTE_BUCKET_DEADLINE } from '../../src/features/encryption/expiring-copies.js'
 import { BlindIndexSearch } from '../../src/features/encryption/search.js'
 import { keyOfEntity } from '../../src/log/state/saved-states.js'
 import { contextOf } from '../../src/store.js'
@@ -203,11 +204,31 @@ describe('a bucket', { tags: 'slow' }, () => {
     const { folder, open, purge } = await withPlaintext()
     const deferring = await open(BY_FIELD, { bucket: bucketIn(folder) })
     await purge(deferring, false)
-    for (const keys of [1, 0]) expect(await deferring.erase('a')).toEqual(erasure(keys, 'bucket'))
+    const until = expect.any(Date)
+    for (const keys of [1, 0])
+      expect(await deferring.erase('a')).toEqual({ ...erasure(keys, 'bucket'), until })
     const store = await open(BY_FIELD, { bucket: bucketIn(folder) })
     await store.upload()
-    expect(await store.erase('a')).toEqual(erasure(0, 'bucket'))
+    expect(await store.erase('a')).toEqual({ ...erasure(0, 'bucket'), until })
     await store.compact({ purgeBucket: true })
+    expect(await store.erase('a')).toEqual(erasure(0))
+  })
+
+  test('is reported until a time that later deletions do not postpone', async () => {
+    const { folder, open, purge } = await withPlaintext()
+    const store = await open(BY_FIELD, { bucket: bucketIn(folder) })
+    await purge(store, false)
+    const { until } = await store.erase('a')
+    expect(Math.round((Number(until) - Date.now()) / 86_400_000)).toBe(8)
+    await store.append([shipped('b'), shipped('c')])
+    await store.delete('c')
+    expect(Number((await store.compact()).bucketUntil)).toBeGreaterThan(Number(until))
+    for (const subject of ['a', 'b']) expect(await store.erase(subject)).toMatchObject({ until })
+    const { writer } = contextOf(store, 'test')
+    const { call } = writer
+    vi.spyOn(writer, 'call').mockImplementation((declared, ...rest) =>
+      declared.name === NOTE_BUCKET_DEADLINE.name ? Promise.resolve(0) : call(declared, ...rest),
+    )
     expect(await store.erase('a')).toEqual(erasure(0))
   })
 

@@ -268,9 +268,9 @@ export class Cluster {
     return backupProblems(this.#context.state, journal, time).catch(() => [])
   }
 
-  deletedDataUntil(time = dateNow()): Promise<number | undefined> {
-    const { state, addon } = this.#context
-    return deletedDataUntil(state, this.replica.appliedIndex.journal, addon.deletionEpoch, time)
+  deletedDataUntil(deletionEpoch = this.#context.addon.deletionEpoch): Promise<number | undefined> {
+    const { journal } = this.replica.appliedIndex
+    return deletedDataUntil(this.#context.state, journal, deletionEpoch, dateNow())
   }
 
   requestPurge(): Promise<void> {

@@ -20,6 +20,7 @@ import { bindVault, readBinding, replaceBinding } from '../features/encryption/b
 import * as bindingCalls from '../features/encryption/calls.js'
 import * as declarationCalls from '../features/encryption/declaration-calls.js'
 import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
+import * as copies from '../features/encryption/expiring-copies.js'
 import * as leftovers from '../features/encryption/leftovers.js'
 import * as tableCalls from '../features/external-projections/calls.js'
 import { readChanges } from '../features/external-projections/changes.js'
@@ -175,6 +176,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   ),
 
   handle(leftovers.READ_SET_ASIDE, leftovers.setAsideHere),
+  handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
+  handle(copies.NOTE_BUCKET_DEADLINE, copies.noteDeadlineHere),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

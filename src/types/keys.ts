@@ -130,6 +130,11 @@ export interface Erased {
   /** Why the erasure is not complete. Resolve them, and call `erase()` again. Present only if there are any. */
   readonly reasons?: readonly ErasureReason[]
   /**
+   * When to call `erase()` again. Present if the only reasons are copies that expire by themselves: the restore points of
+   * a bucket, or a journal.
+   */
+  readonly until?: Date
+  /**
    * The number of the subjects' events that still have readable personal data, for example because they are older than
    * the declaration. It is `'unknown'` if the store could not be read. Present only if the erasure may be incomplete.
    */
@@ -165,6 +170,7 @@ export interface ErasureReason {
    * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
    * - `'needsCompaction'`: the files of the store or the vault still have removed data.
    * - `'bucket'`: the bucket of the store or the vault still has purged data.
+   * - `'journal'`: the store's journal may still have purged plaintext, or the vault's journal has the keys.
    * - `'setAside'`: the folder `damaged/` or `torn/` of the store or the vault has files that may have the data.
    * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
    * - `'deadLetters'`: a dead letter keeps the events in `append` from a consumer.
@@ -183,6 +189,7 @@ export interface ErasureReason {
     | 'unreadableStates'
     | 'needsCompaction'
     | 'bucket'
+    | 'journal'
     | 'setAside'
     | 'errorMessages'
     | 'deadLetters'
@@ -194,6 +201,8 @@ export interface ErasureReason {
     | 'unchecked'
   /** What is left, and what to do about it. */
   readonly message: string
+  /** The time by which restore points or a journal lose the data, provided that the store runs, and that a journal has a backup. */
+  readonly until?: Date
   /** Up to 10,000 of the events concerned, for the first three codes and `'undeclared'`. Only those of `'readable'` are surely the subjects'. */
   readonly events?: readonly ReadableEvent[]
 }

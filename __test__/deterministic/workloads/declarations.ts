@@ -195,8 +195,10 @@ class DeclarationsRun {
     }
     await store.compact()
     for (const person of this.#erased) {
-      const { reasons } = await this.#erase(store, person, 'newer')
-      if (reasons) fail('an erasure stays incomplete', reasons.map(({ code }) => code).join())
+      const { reasons, until } = await this.#erase(store, person, 'newer')
+      // A run is too short for a journal to be pruned.
+      if (reasons && !(until && this.world.mode === 'nodes'))
+        fail('an erasure stays incomplete', reasons.map(({ code }) => code).join())
     }
     const hasConsumer = this.#hasConsumer && (await store.consumers.get('mails'))
     const parked = hasConsumer ? await store.consumers.parked('mails').toArray() : []

@@ -7,8 +7,8 @@ import type { RetentionRules } from './retention.js'
 export interface CompactingCluster {
   /** Makes the other nodes purge their buckets too. */
   requestPurge(): Promise<void>
-  /** Returns the time until which the journal keeps deleted data, or undefined if it has none. */
-  deletedDataUntil(): Promise<number | undefined>
+  /** Returns the time until which the journal keeps the data deleted up to an epoch, or undefined if it has none. */
+  deletedDataUntil(deletionEpoch?: number): Promise<number | undefined>
 }
 
 /**

@@ -3,12 +3,15 @@
 
 import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
+import { dateNow, stringifyJson } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
+import { readEvents } from '../../log/read/by-position.js'
 import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
 import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
 import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
 import { tablesWithSubjects } from '../external-projections/outdated.js'
+import { JOURNAL_UNTIL, NOTE_BUCKET_DEADLINE } from './expiring-copies.js'
 import type { VaultGate } from './gate.js'
 import { READ_SET_ASIDE } from './leftovers.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
@@ -42,7 +45,7 @@ export async function proveErasure(
     unpurgedIn(gate.store, 'vault', reasons),
   ])
   const isSearched = await reasons.check('whether events of its subjects are readable', () =>
-    search.run(ofStore === undefined || ofStore.bucket !== undefined),
+    search.run(ofStore === undefined || (ofStore.bucket ?? ofStore.journalUntil) !== undefined),
   )
   if (isSearched) addFindings(reasons, store, search)
   addUnpurged(reasons, search, ofStore, ofVault)
@@ -67,9 +70,25 @@ export async function proveErasure(
     })
   await addSetAside(reasons, store, 'store', hadPlaintext(store))
   await addSetAside(reasons, gate.store, 'vault', true)
+  const purgedAt = [...search.purgedPlaintext].reduce(
+    (last, { at }) => Math.max(last, Number(at)),
+    -1,
+  )
+  await reasons.check('the restore points and the journals', async () => {
+    if (purgedAt >= 0 && ofStore?.bucket === 'deferred')
+      await addRestorePoints(reasons, store, search, subjects, ofStore.bucketUntil)
+    if (purgedAt >= 0 && ofStore?.journalUntil !== undefined)
+      await addJournal(reasons, store, purgedAt, "The store's journal may have purged plaintext")
+    if (ofVault?.journalUntil === undefined) return
+    const [mark] = await readEvents(gate.store.session, [position], false)
+    const erasedAt = mark ? Number(mark.recordedAt) : dateNow()
+    await addJournal(reasons, gate.store, erasedAt, "The vault's journal has the keys")
+  })
   const { count, listed } = search.readable
+  const { until } = reasons
   return {
     complete: reasons.all.length === 0,
+    ...(until && { until }),
     ...(reasons.all.length > 0 && { reasons: reasons.all }),
     ...(!isSearched && { readable: 'unknown' }),
     ...(isSearched && count > 0 && { readable: count, readableEvents: listed }),
@@ -81,8 +100,15 @@ export async function proveErasure(
 class Reasons {
   readonly all: ErasureReason[] = []
 
-  add(code: ErasureReason['code'], message: string): void {
-    if (!this.all.some((one) => one.message === message)) this.all.push({ code, message })
+  /** The time at which the last reason ends, if all of them end by themselves. */
+  get until(): Date | undefined {
+    const last = Math.max(...this.all.map(({ until }) => Number(until)))
+    return Number.isFinite(last) ? new Date(last) : undefined
+  }
+
+  add(code: ErasureReason['code'], message: string, until?: number): void {
+    if (this.all.some((one) => one.message === message)) return
+    this.all.push({ code, message, ...(until !== undefined && { until: new Date(until) }) })
   }
 
   /** Adds a reason and also warns of it, so that it is noticed even if the program ignores the result of `erase()`. */
@@ -253,18 +279,51 @@ function addUnpurged(
         'bucket',
         `The ${name} was compacted without its bucket, which still has the purged data. Open it with the option bucket.`,
       )
-  // Only the store needs these checks. The vault's compaction has waited for the purge in its bucket, which is never
+  // Only the store needs this check. The vault's compaction has waited for the purge in its bucket, which is never
   // deferred.
   if (ofStore?.bucket === 'pending')
     reasons.add(
       'bucket',
       "The store's bucket still has data that a compaction has purged. Call compact(), which waits for the bucket.",
     )
-  if (ofStore?.bucket === 'deferred' && search.hasPurgedPlaintext)
-    reasons.add(
-      'bucket',
-      "The store's restore points may still have purged plaintext. Call compact({ purgeBucket: true }), and then erase() again.",
-    )
+}
+
+/** Adds the restore points, if they may have purged plaintext. */
+async function addRestorePoints(
+  reasons: Reasons,
+  store: StoreContext,
+  search: ReadableSearch,
+  subjects: readonly string[],
+  bucketUntil: number | undefined,
+): Promise<void> {
+  let until = bucketUntil
+  const mayNote = !store.info.readOnly && (store.permission?.() ?? 'admin') === 'admin'
+  // A deadline holds only if nothing is left in the files, from where it would reach new restore points.
+  if (until !== undefined && mayNote && reasons.all.length === 0) {
+    const of = [
+      stringifyJson([subjects.toSorted(), [...(store.session.personal?.facts ?? [])]]),
+      stringifyJson([...search.purgedPlaintext].map(({ id }) => id)),
+    ]
+    until = await store.writer.call(NOTE_BUCKET_DEADLINE, { of, until })
+    if (until <= dateNow()) return
+  }
+  reasons.add(
+    'bucket',
+    "The store's restore points may still have purged plaintext. Call erase() again when they have expired, or after compact({ purgeBucket: true }).",
+    until,
+  )
+}
+
+/** Adds the journal of a node, if it still has what was written before `time`, and has been deleted since. */
+async function addJournal(
+  reasons: Reasons,
+  { writer }: StoreContext,
+  time: number,
+  what: string,
+): Promise<void> {
+  const until = await writer.call(JOURNAL_UNTIL, time)
+  const message = `${what} until it is pruned, which needs a backup and all nodes. Call erase() again then.`
+  if (until !== undefined) reasons.add('journal', message, until)
 }
 
 /** The message quotes no subject, because a mistaken one may be a name or an address. */

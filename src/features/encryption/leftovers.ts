@@ -1,5 +1,5 @@
-// The writer's calls for the copies that an erasure cannot find by reading: replaced values in the state log, files that
-// were set aside, and the restore points of a bucket.
+// The writer's calls for the copies that an erasure cannot find by reading: replaced values in the state log, and files
+// that were set aside.
 
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -55,6 +55,7 @@ interface RemovedRanges {
   readonly expired: PositionRange[]
   /** Deletions and redactions that a compaction has purged. */
   readonly purged: PositionRange[]
+  readonly purgedDeletions: readonly Deletion[]
 }
 
 export class ReadableSearch {
@@ -72,8 +73,8 @@ export class ReadableSearch {
   /** The subjects of the events in `readable` and `undeclared`. */
   readonly found = new Set<string>()
   needsCompaction = false
-  /** Whether a compaction has purged events that may have been plaintext. */
-  hasPurgedPlaintext = false
+  /** The deletions whose events a compaction has purged, and may have been plaintext. */
+  readonly purgedPlaintext = new Set<Deletion>()
   readonly #store: StoreContext
   readonly #subjects: ReadonlySet<string>
 
@@ -83,7 +84,7 @@ export class ReadableSearch {
     this.states = new PlainStates(store)
   }
 
-  /** Set `keepsPurged` if the bucket may still have purged events. */
+  /** Set `keepsPurged` if the bucket or the journal may still have purged events. */
   async run(keepsPurged: boolean): Promise<void> {
     const { session, info, state, queue, maySaveState, writer } = this.#store
     const refuseOtherLog = session.pinLog()
@@ -123,7 +124,8 @@ export class ReadableSearch {
       removed ??= await this.#removedRanges()
       const { hidden, expired, purged } = removed
       this.needsCompaction ||= overlap(hidden, ranges)
-      this.hasPurgedPlaintext ||= overlap(purged, unproven)
+      for (const one of removed.purgedDeletions)
+        if (overlap([rangeOf(one)], unproven)) this.purgedPlaintext.add(one)
       if (overlap([...expired, ...purged], unproven))
         await this.states.search(fact, entities, common(expired, unproven))
       refuseOtherLog()
@@ -219,17 +221,21 @@ export class ReadableSearch {
 
   async #removedRanges(): Promise<RemovedRanges> {
     const deletions = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
-    const rangesOf = (isWanted: (deletion: Deletion) => boolean): PositionRange[] =>
-      deletions
-        .filter((one) => one.firstPosition !== undefined && isWanted(one))
-        .map((one) => [(one.firstPosition as number) - 1, one.lastPosition as number])
+    const all = deletions.filter(({ firstPosition }) => firstPosition !== undefined)
+    const purgedDeletions = all.filter(({ kind, compacted }) => compacted && kind !== 'retention')
     return {
-      hidden: rangesOf(({ compacted }) => !compacted),
-      expired: rangesOf(({ kind }) => kind === 'retention'),
-      purged: rangesOf(({ kind, compacted }) => compacted && kind !== 'retention'),
+      hidden: all.filter(({ compacted }) => !compacted).map(rangeOf),
+      expired: all.filter(({ kind }) => kind === 'retention').map(rangeOf),
+      purged: purgedDeletions.map(rangeOf),
+      purgedDeletions,
     }
   }
 }
+
+const rangeOf = ({ firstPosition, lastPosition }: Deletion): PositionRange => [
+  (firstPosition as number) - 1,
+  lastPosition as number,
+]
 
 /** Returns the protected fields that an event has in the clear, or undefined if its plaintext is not a JSON object. */
 function exposedFields(event: RecordedEvent, { clear }: Protection): string[] | undefined {

@@ -1,0 +1,54 @@
+// An erasure says until when a journal has the person.
+import { expect, test } from 'vitest'
+import type { Store } from '../../index.js'
+import { erasure, keys, memoryVault, registered } from '../helpers/encryption.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { MemoryJournal } from './memory-journal.js'
+import { clusterOf, nodeOf } from './nodes.js'
+
+const personal = { registered: { subject: 'entity' } } as const
+const WAITING = { ...erasure(1, 'journal'), until: expect.any(Date) }
+
+/** Prunes what the journal has now, after `meanwhile` has added more. */
+async function prune(
+  node: Store,
+  until: unknown,
+  meanwhile: () => Promise<unknown>,
+): Promise<void> {
+  const cluster = clusterOf(node)
+  await cluster.prune(Date.now())
+  await meanwhile()
+  await cluster.replica.save().then(() => cluster.report())
+  await cluster.noteBackup(cluster.savedIndex)
+  await cluster.prune(Number(until))
+}
+
+test("the vault's journal is reported until it has lost the key, whoever is erased later", async () => {
+  const { store: vault } = await nodeOf(new MemoryJournal())
+  const store = await openStore(temporaryFolder(), {
+    encryption: { keys, vault, personal },
+  } as never)
+  await store.append([registered('ada', 'a'), registered('bob', 'b')])
+  const erased = await store.erase('ada')
+  expect(erased).toEqual(WAITING)
+  await prune(vault, erased.until, () => store.erase('bob'))
+  expect(await store.erase('ada')).toEqual(erasure(0))
+  expect(await store.erase('bob')).toEqual({ ...WAITING, keys: 0 })
+})
+
+test("the store's journal is reported only while it may have purged plaintext", async () => {
+  const journal = new MemoryJournal()
+  const { store: keyless, folder } = await nodeOf(journal)
+  await keyless.append(registered('ada', 'a'))
+  await keyless.close()
+  const encryption = { keys, vault: await memoryVault(), personal }
+  const { store } = await nodeOf(journal, { folder, encryption } as never)
+  await store.append([registered('ada', 'a'), registered('bob', 'b')])
+  expect(await store.erase('bob')).toEqual(erasure(1))
+  await store.redact('ada', { upTo: 0 })
+  await store.compact()
+  const erased = await store.erase('ada')
+  expect(erased).toEqual(WAITING)
+  await prune(store, erased.until, async () => {})
+  expect(await store.erase('ada')).toEqual(erasure(0))
+})
