@@ -33,7 +33,9 @@ export const files = {
     const store = await open(path)
     await fill(store, 4000, 'x'.repeat(3000))
     await store.close()
-    const bytes = filesIn(path).reduce((sum, file) => sum + statSync(file).blocks * 512, 0)
+    // The reserve may stay, on purpose.
+    const files = filesIn(path).filter((file) => !file.endsWith('RESERVE'))
+    const bytes = files.reduce((sum, file) => sum + statSync(file).blocks * 512, 0)
     assert.ok(bytes < 18e6, `12 MB of payloads take ${bytes} bytes.`)
   },
 

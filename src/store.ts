@@ -1287,7 +1287,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * appends. Its events and saved states are from one moment, even if the store is written or compacted meanwhile.
    *
    * Later backups to the same directory are incremental, and remove obsolete files. Until one completes, the directory
-   * opens as the previous backup, even after a power failure. An interrupted first backup cannot be opened, verified or
+   * opens as the previous backup, even after a power failure. To write to it then, you may have to call
+   * {@link Store.repair} first. An interrupted first backup cannot be opened, verified or
    * repaired, and fails with `ERR_FORMAT`. Run it again to resume it.
    *
    * All copied data is verified. Files that the target already has are checked too, and are replaced if they are

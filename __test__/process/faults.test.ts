@@ -176,6 +176,27 @@ test.each([
   },
 )
 
+test('without room for the reserve, appends are refused, but a deletion and a compaction work', async () => {
+  const program = `
+    import { createRequire } from 'node:module'
+    const faults = createRequire(import.meta.url)(process.env.TETRALOG_ADDON)
+    const store = await Store.open(process.argv[1], { segmentMaxBytes: 1 << 20 })
+    const append = () => store.append({ entity: 'a', fact: 'f', payload: 'x'.repeat(100_000) })
+    const outcome = () => append().then(() => 'stored', ({ code }) => code)
+    for (let nth = 0; nth < 15; nth++) await append()
+    faults.injectFault('allocate', 'RESERVE', ${ENOSPC}, 0, ${FOREVER})
+    let events = 15
+    while (await outcome() === 'stored') events++
+    await store.delete('a')
+    const left = events - (await store.compact()).events
+    faults.clearFaults()
+    console.log(JSON.stringify([left, await outcome(), (await store.verify()).ok]))
+    await store.close()`
+  const env = { TETRALOG_ADDON: await addonWithFaults() }
+  const { stdout, stderr } = await run(program, [temporaryFolder()], [], 60_000, env)
+  expect([stderr, stdout]).toEqual(['', '[0,"stored",true]\n'])
+})
+
 test.each<[string, string, string]>([
   ['synced', 'sync', '/segments/0000000002.'],
   ['listed', 'rename', 'MANIFEST'],

@@ -1,4 +1,4 @@
-// Opening a store warns of events that are about to be lost.
+// Opening a store refuses to put events where they would be lost, or warns of those that are there.
 import {
   cpSync,
   existsSync,
@@ -6,23 +6,24 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   statfsSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { Store } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { folders } from '../helpers/cleanup.js'
-import { startCommand, tetralog } from '../helpers/command.js'
+import { tetralog } from '../helpers/command.js'
 import { fillSegments, SMALL } from '../helpers/compression.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 import { startServe } from '../server/serve-process.js'
 import { tokensFile } from '../server/servers.js'
 
 test.each([false, true])(
-  'only the opening that sets newer segments aside warns (shared: %s)',
+  'a backup that was copied over newer segments is not written before a repair (shared: %s)',
   async (shared) => {
     const [path, backup] = [temporaryFolder(), temporaryFolder()]
     const older = await openStore(path, SMALL)
@@ -33,23 +34,15 @@ test.each([false, true])(
     await fillSegments(newer)
     await newer.close()
     cpSync(backup, path, { recursive: true })
-    for (const command of [['compact'], ['scavenge', '--yes']]) {
-      const twin = temporaryFolder()
-      cpSync(path, twin, { recursive: true })
-      await warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
-        expect(await tetralog([...command, twin])).toMatchObject({
-          code: 1,
-          stderr: expect.stringContaining('run this again'),
-        }),
-      )
-    }
-    const open = () =>
-      warningsOf('TETRALOG_FILES_SET_ASIDE', async () =>
-        (await openStore(path, { shared })).close(),
-      )
-    const namesFolder = expect.stringContaining(join(path, 'damaged', '0001'))
-    expect([await open(), await open()]).toEqual([[namesFolder], []])
-    expect((await tetralog(['compact', path, '--dry-run'])).stderr).toEqual(namesFolder)
+    const refused = { code: 'ERR_FORMAT', message: expect.stringContaining('tetralog repair') }
+    await expect(openStore(path, { shared })).rejects.toMatchObject(refused)
+    expect(await tetralog(['compact', path])).toMatchObject({ stderr: refused.message })
+    expect(await (await openStore(path, { readOnly: true })).all().count()).toBe(1)
+    const kept = join(path, 'damaged', '0001')
+    expect(await Store.repair(path)).toMatchObject({ kept, events: 1 })
+    expect(readdirSync(join(kept, 'segments'))).toContain('0000000002.seg')
+    await (await openStore(path, { shared })).close()
+    expect((await tetralog(['compact', path, '--dry-run'])).stderr).toContain(kept)
   },
 )
 
@@ -76,83 +69,85 @@ test('a server logs the bytes that recovery has cut off', { tags: 'slow' }, asyn
 const TMPFS = '/dev/shm'
 
 describe('in a build folder', () => {
-  /** Runs a program in a new folder with some empty files, and gives its warnings. */
-  async function warningsIn(files: string[], program: string, folder = temporaryFolder()) {
+  /** Makes a project with some empty files, and returns a function that resolves paths in it. */
+  function project(...files: string[]): (path: string) => string {
+    const folder = temporaryFolder()
     for (const file of files) {
       mkdirSync(dirname(join(folder, file)), { recursive: true })
       writeFileSync(join(folder, file), '')
     }
-    const { stdout, code, stderr } = await run(
-      `process.chdir(process.argv[1])
-      process.on('warning', ({ code, message }) => console.log(code, message))
-      const open = async (path, options) => (await Store.open(path, options)).close()
-      ${program}`,
-      [folder],
-    )
-    expect(code, stderr).toBe(0)
-    return stdout.split('\n').filter(Boolean)
+    return (path) => join(folder, path)
   }
-  const deleted = (what: string, tool: string) =>
-    expect.stringMatching(`^TETRALOG_EPHEMERAL The ${what} in .* which ${tool} deletes`)
+  const refusal = (what: string, tool = 'Next.js') => ({
+    code: 'ERR_INVALID_ARGUMENT',
+    message: expect.stringMatching(`which ${tool} deletes .* no ${what} is created`),
+  })
 
   test.each([
-    ['Next.js', ['.next/standalone/a'], "process.chdir('.next/standalone'); await open('data')"],
-    ['Next.js', ['out/required-server-files.json'], "await open('out/a', { shared: true })"],
-    ['Nuxt', [], "await open('.nuxt/a'); await open('.nuxt/b')"],
-    ['Nitro or Nuxt', ['.output/nitro.json'], "await open('.output/server/data')"],
-  ])('of %s, a store warns once (%j)', async (tool, files, program) => {
-    expect(await warningsIn(files, program)).toEqual([deleted('store', tool)])
+    ['Next.js', ['.next/standalone/a'], '.next/standalone/data', {}],
+    ['Next.js', ['out/required-server-files.json'], 'out/a', { shared: true }],
+    ['Nuxt', [], '.nuxt/a', {}],
+    ['Nitro or Nuxt', ['.output/nitro.json'], '.output/server/data', {}],
+  ])('of %s, no store is created (%j)', async (tool, files, path, options) => {
+    const inside = project(...files)(path)
+    await expect(openStore(inside, options)).rejects.toMatchObject(refusal('store', tool))
+    expect(existsSync(inside)).toBe(false)
   })
 
-  test.each([true, false])(
-    'of NestJS, a store warns if deleteOutDir is true (%s)',
-    async (deleteOutDir) => {
-      const folder = temporaryFolder()
-      writeFileSync(
-        join(folder, 'nest-cli.json'),
-        JSON.stringify({ compilerOptions: { deleteOutDir } }),
-      )
-      expect(await warningsIn(['dist/main.js'], "await open('dist/data')", folder)).toEqual(
-        deleteOutDir ? [deleted('store', 'NestJS')] : [],
-      )
-    },
-  )
-
-  test('a backup and a bucket warn too', { tags: 'slow' }, async () => {
-    const program = `const store = await Store.open('data', { bucket: { url: 'file:.next/bucket' } })
-      await store.backup('.next/backup')
-      await store.close()`
-    expect(await warningsIn(['.next/a'], program)).toEqual([
-      deleted('bucket', 'Next.js'),
-      deleted('backup', 'Next.js'),
-    ])
+  test('of NestJS, no store is created if deleteOutDir is true', async () => {
+    const at = project('dist/main.js')
+    const configure = (deleteOutDir: boolean) =>
+      writeFileSync(at('nest-cli.json'), JSON.stringify({ compilerOptions: { deleteOutDir } }))
+    configure(true)
+    await expect(openStore(at('dist/data'))).rejects.toMatchObject(refusal('store', 'NestJS'))
+    configure(false)
+    await openStore(at('dist/data'))
   })
 
-  test('a backup by the command warns too', async () => {
-    const [folder, target] = [temporaryFolder(), join(temporaryFolder(), '.next/backup')]
-    await (await openStore(folder)).close()
-    expect((await startCommand(['backup', folder, target]).ended).stderr).toMatch(
-      /The backup in .* Next\.js deletes/,
+  test('no backup, bucket or restore is created', async () => {
+    const at = project('.next/a')
+    const [inside, outside] = [{ url: `file:${at('.next/b')}` }, { url: `file:${at('b')}` }]
+    await expect(openStore(at('data'), { bucket: inside })).rejects.toMatchObject(refusal('bucket'))
+    const store = await openStore(at('data'), { bucket: outside })
+    await expect(store.backup(at('.next/c'))).rejects.toMatchObject(refusal('backup'))
+    await store.close()
+    await expect(Store.restore(outside, inside)).rejects.toMatchObject(refusal('bucket'))
+    await expect(Store.restore(outside, at('.next/d'))).rejects.toMatchObject(refusal('store'))
+    await expect(openStore(at('.next/e'), { bucket: outside })).rejects.toMatchObject(
+      refusal('store'),
     )
+    const { message } = refusal('store')
+    expect((await tetralog(['import', '--create', at('.next/f'), at('.next/a')])).stderr).toEqual(
+      message,
+    )
+    expect(readdirSync(at('.next'))).toEqual(['a'])
   })
 
-  test('nothing warns unless the only copy is certain to be deleted', async () => {
-    const program = `for (const folder of ['dist', 'build', '.output', 'a.next', '.next/cache'])
-        await open(folder + '/data')
-      await open('.next/a', { durability: 'none' })
-      await open('.next/a', { readOnly: true })
-      await open('.next/b', { bucket: { url: 'file:bucket' } })`
-    expect(await warningsIn(['nitro.json'], program)).toEqual([])
+  test('a store that is there already opens, and warns once', async () => {
+    const at = project()
+    await (await openStore(at('old/data'))).close()
+    renameSync(at('old'), at('.next'))
+    const { stdout, code } = await run(
+      `process.on('warning', ({ code, message }) => console.log(code, message))
+      for (const _ of [1, 2]) await (await Store.open(process.argv[1])).close()`,
+      [at('.next/data')],
+    )
+    expect(code).toBe(0)
+    expect(stdout).toMatch(/^TETRALOG_EPHEMERAL The store in .* which Next.js deletes.*\n$/)
+  })
+
+  test('nothing is refused unless it is certain to be deleted', async () => {
+    const at = project('nitro.json')
+    for (const folder of ['dist', 'build', '.output', 'a.next', '.next/cache'])
+      await openStore(at(`${folder}/data`))
   })
 
   test("a link's target counts, and not its name", async () => {
-    const folder = temporaryFolder()
-    for (const name of ['.next/inside', 'outside'])
-      mkdirSync(join(folder, name), { recursive: true })
-    symlinkSync(join(folder, 'outside'), join(folder, '.next/out'), 'junction')
-    symlinkSync(join(folder, '.next/inside'), join(folder, 'in'), 'junction')
-    expect(await warningsIn([], "await open('.next/out')", folder)).toEqual([])
-    expect(await warningsIn([], "await open('in')", folder)).toEqual([deleted('store', 'Next.js')])
+    const at = project('.next/inside/.keep', 'outside/.keep')
+    symlinkSync(at('outside'), at('.next/out'), 'junction')
+    symlinkSync(at('.next/inside'), at('in'), 'junction')
+    await openStore(at('.next/out'))
+    await expect(openStore(at('in/new'))).rejects.toMatchObject(refusal('store'))
   })
 })
 

@@ -2,6 +2,7 @@
 import { chmodSync, chownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
+import { Store, type StoreOptions } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { startCommand } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -32,8 +33,8 @@ async function withUmask<T>(umask: number, work: () => Promise<T>): Promise<T> {
 }
 
 /** Makes files of every kind: segments, indexes, values, and what a compaction writes again. */
-async function use(): Promise<void> {
-  const store = await openStore(data, { segmentMaxBytes: 1 << 20 })
+async function use(options: StoreOptions = {}): Promise<void> {
+  const store = await openStore(data, { segmentMaxBytes: 1 << 20, ...options })
   for (const entity of ['a', 'b']) {
     const event = { entity, fact: 'f', payload: 'x'.repeat(1000) }
     await store.append(Array.from({ length: 700 }, () => event))
@@ -44,37 +45,91 @@ async function use(): Promise<void> {
   await store.close()
 }
 
-test.each([
-  [0o077, 0o022, []],
-  [0o022, 0o077, [0o055, 0o044]],
-])(
-  'a store made with the umask %o keeps its modes when it is used with %o',
-  async (first, then, modes) => {
-    await withUmask(first, async () => {
-      const store = await openStore(data)
-      await store.close()
-    })
-    await withUmask(then, use)
-    expect(
-      all(open)
-        .filter((mode) => mode > 0)
-        .sort(),
-    ).toEqual([...modes].sort())
-  },
-)
+function chmodAll(directory: string, file: number, folder: number): void {
+  all((path) => {
+    chmodSync(path, statSync(path).isDirectory() ? folder : file)
+    return 0
+  }, directory)
+}
 
-test('nobody can read more of a backup than of the store, whatever the umask', async () => {
-  await withUmask(0o077, use)
+const modesIn = (directory: string): number[] =>
+  [...new Set(readdirSync(directory).flatMap((name) => modesOf(join(directory, name))))].sort()
+const modesOf = (path: string): number[] =>
+  statSync(path).isDirectory() ? [open(path), ...modesIn(path)] : [open(path)]
+
+describe.each([
+  ['an open', 0o755, 0o000, [0]],
+  ['a setgid', 0o2775, 0o077, [0o060, 0o070]],
+  ['a read-only setgid', 0o2750, 0o000, [0o040, 0o050]],
+])('in %s folder, others cannot read', (_, mode, umask, modes) => {
+  test.each(['new', 'existing'])(
+    'a store, backup, bucket, restore or export in a %s directory',
+    { tags: 'slow' },
+    async (kind) => {
+      const names = ['data', 'backup', 'bucket', 'restored']
+      const at = (name: string) => join(dirname(data), name)
+      for (const name of kind === 'new' ? ['.'] : ['.', ...names]) {
+        mkdirSync(at(name), { recursive: true })
+        chmodSync(at(name), mode)
+      }
+      const bucket = { url: `file:${at('bucket')}` }
+      await withUmask(umask, async () => {
+        await use()
+        const store = await openStore(data, { bucket })
+        await store.backup(at('backup'))
+        await store.export(at('events.ndjson'))
+        expect(await store.problems()).toEqual([])
+        await store.close()
+        await Store.restore(bucket, at('restored'))
+      })
+      for (const name of names) {
+        expect([name, modesIn(at(name))]).toEqual([name, modes])
+        expect(open(at(name))).toBe(kind === 'new' ? modes.at(-1) : mode & 0o077)
+      }
+      expect(open(at('events.ndjson'))).toBe(modes[0])
+    },
+  )
+})
+
+test('new files follow a store and its bucket, whatever the umask', async () => {
+  const folder = temporaryFolder()
+  const bucket = { url: `file:${folder}` }
+  await (await openStore(data, { bucket })).close()
+  for (const one of [data, folder]) chmodAll(one, 0o640, 0o750)
+  await withUmask(0o077, () => use({ bucket }))
+  for (const one of [data, folder]) expect(modesIn(one)).toEqual([0o040, 0o050])
+})
+
+test('a store that everybody can read is a problem, and its copies are private', async () => {
+  await use()
+  chmodAll(data, 0o644, 0o755)
+  const store = await openStore(data)
+  expect(await store.problems(), 'its parent is private').toEqual([])
+  chmodSync(dirname(data), 0o755)
+  const message = expect.stringContaining(`chmod -R o= ${data}`)
+  expect(await store.problems()).toEqual([{ code: 'FILES_EXPOSED', message }])
+  const copies = temporaryFolder()
+  await store.backup(join(copies, 'backup'))
+  await store.export(join(copies, 'events.ndjson'))
+  expect(modesIn(copies)).toEqual([0])
+  chmodAll(data, 0o640, 0o750)
+  expect(await store.problems()).toEqual([])
+})
+
+test('new files of a backup have only the access that it shares with the store', async () => {
+  await use()
   const backup = join(temporaryFolder(), 'backup')
-  await withUmask(0o022, async () => {
+  async function manifestAfter(mode: number): Promise<number> {
+    chmodAll(data, mode, mode | 0o110)
     const store = await openStore(data)
-    for (const _ of [1, 2]) {
-      await store.append({ entity: 'c', fact: 'f' })
-      await store.backup(backup)
-      expect(all(open, backup)).toEqual([0])
-    }
+    await store.append({ entity: 'c', fact: 'f' })
+    await store.backup(backup)
     await store.close()
-  })
+    return open(join(backup, 'MANIFEST'))
+  }
+  expect(await manifestAfter(0o640)).toBe(0)
+  chmodAll(backup, 0o644, 0o755)
+  expect([await manifestAfter(0o640), await manifestAfter(0o600)]).toEqual([0o040, 0])
 })
 
 test('an export that replaces a file keeps its mode', async () => {
@@ -143,6 +198,13 @@ describe.runIf(process.getuid?.() === 0)('as root', () => {
       expect(all(owner)).toEqual([SERVICE])
     },
   )
+
+  test('a bucket and a restore belong to whoever has the directory around them', async () => {
+    const bucket = { url: `file:${join(data, 'bucket')}` }
+    await (await openStore(join(data, 'store'), { bucket })).close()
+    await Store.restore(bucket, join(data, 'deeper/restored'))
+    expect(all(owner)).toEqual([SERVICE])
+  })
 
   test('an export that replaces a file keeps its owner', async () => {
     const store = await openStore(data)

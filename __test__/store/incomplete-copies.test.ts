@@ -1,6 +1,6 @@
 // What exports and backups say about the things that they lack, and who can read them.
 
-import { chmodSync, chownSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { tetralog } from '../helpers/command.js'
@@ -59,23 +59,19 @@ test("the export of a subject has the subject's own entity, without what is abou
 })
 
 test.skipIf(process.platform === 'win32').each([
-  [0o600, false],
   [0o640, true],
-  [0o660, false],
   [0o666, false],
 ])(
-  'exports and archives are as private as a store with the mode %i (shared: %s)',
+  'exports and archives are private, even of a store with the mode %i (shared: %s)',
   async (mode, shared) => {
-    const [path, usual, file, archive] = [temporaryFolder(), newFile(), newFile(), newFile()]
-    writeFileSync(usual, '')
+    const [path, file, archive] = [temporaryFolder(), newFile(), newFile()]
     await (await openStore(path)).close()
     for (const one of filesIn(path)) chmodSync(one, mode)
     const store = await openStore(path, { shared })
     await store.append(eventsOf('a', 1))
     await store.export(file)
     await store.delete('a', { archive })
-    const wanted = mode & modeOf(usual)
-    expect([modeOf(file), modeOf(archive)]).toEqual([wanted, wanted])
+    expect([modeOf(file), modeOf(archive)]).toEqual([0o600, 0o600])
   },
 )
 

@@ -1,8 +1,9 @@
-// Warns of data in a folder that a build tool deletes. A folder counts only if its name or a file in it is proof of the
+// Keeps data out of the folders that build tools delete. A folder counts only if its name or a file in it is proof of the
 // tool, because a `dist` or `build` may be anybody's.
-import { closeSync, existsSync, openSync, readSync, realpathSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { closeSync, existsSync, openSync, readdirSync, readSync, realpathSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
 import { SMALL_FILE_BYTES } from './bounded-reads.js'
+import { invalidArgument } from './errors.js'
 import { isFirstWarning, warn } from './warnings.js'
 
 /** The entries of its folder that `next build` keeps. */
@@ -33,20 +34,48 @@ function toolThatDeletes(path: string): string | undefined {
   return name === '.output' && has('nitro.json') ? 'Nitro or Nuxt' : undefined
 }
 
-export function warnIfInBuildFolder(what: 'store' | 'backup' | 'bucket', directory: string): void {
+type Kind = 'store' | 'backup' | 'bucket'
+
+/** The tools delete a symbolic link, but not its target. The path need not exist yet. */
+function realPathOf(path: string): string {
+  if (existsSync(path) || path === dirname(path)) return realpathSync.native(path)
+  return join(realPathOf(dirname(path)), basename(path))
+}
+
+/** Says which build deletes a directory, if any does. */
+function threatTo(directory: string): string | undefined {
   try {
-    // The tools delete a symbolic link, but not its target.
-    const real = realpathSync.native(directory)
-    for (let path = real; path !== dirname(path); path = dirname(path)) {
+    for (let path = realPathOf(resolve(directory)); path !== dirname(path); path = dirname(path)) {
       const tool = toolThatDeletes(path)
-      // A process may open a store for each tenant.
-      if (tool === undefined || !isFirstWarning('build folder', what)) continue
-      warn(
-        'TETRALOG_EPHEMERAL',
-        `The ${what} in ${real} is inside ${dirname(path)}, which ${tool} deletes in its next build. Move it out of that folder, and use an absolute path.`,
-      )
+      if (tool !== undefined)
+        return `is inside ${dirname(path)}, which ${tool} deletes in its next build`
     }
   } catch {
     // A sandbox may deny access.
   }
+  return undefined
+}
+
+const exists = (what: Kind, directory: string): boolean =>
+  what === 'bucket'
+    ? existsSync(directory) && readdirSync(directory).length > 0
+    : existsSync(join(directory, 'MANIFEST'))
+
+/** Refuses to create something in a build folder. What is there already stays usable, so that it can be moved. */
+export function refuseNewInBuildFolder(what: Kind, directory: string): void {
+  const threat = threatTo(directory)
+  if (threat === undefined || exists(what, directory)) return
+  const example = `${what === 'bucket' ? 'file:' : ''}/var/lib/shop/${what}`
+  const problem = `${threat}, so no ${what} is created there: use an absolute path outside that folder, such as '${example}'`
+  throw invalidArgument(resolve(directory), problem)
+}
+
+export function warnIfInBuildFolder(what: Kind, directory: string): void {
+  const threat = threatTo(directory)
+  // A process may open a store for each tenant.
+  if (threat === undefined || !isFirstWarning('build folder', what)) return
+  warn(
+    'TETRALOG_EPHEMERAL',
+    `The ${what} in ${resolve(directory)} ${threat}. Move it out of that folder, and use an absolute path.`,
+  )
 }

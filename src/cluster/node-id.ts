@@ -5,6 +5,7 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromSystem } from '../base/errors.js'
+import { giveAccessTo, storeAccessIn } from '../base/file-access.js'
 import { syncFile } from '../base/file-sync.js'
 import { hashOf, randomId } from './items.js'
 
@@ -18,11 +19,13 @@ export const nodeIdOf = (directory: string): Promise<string> => directoryIdOf(di
 export async function directoryIdOf(directory: string, name: string): Promise<string> {
   const path = join(directory, name)
   try {
-    const file = await open(path, 'a+')
+    const file = await open(path, 'a+', 0o600)
     try {
       let word = String(await readAtMost(piecesOf(file), SMALL_FILE_BYTES, path))
       if (word === '') {
         word = `${randomId()}\n`
+        const access = await storeAccessIn(directory)
+        await giveAccessTo(path, access, access.fileMode)
         await file.write(word)
         await syncFile(file)
       }

@@ -1,11 +1,13 @@
 // Reads and writes the file BUCKET. It records which bucket a directory uses, even while the store is opened without
 // one.
-import { readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromSystem } from '../base/errors.js'
+import { createStoreFile } from '../base/file-access.js'
 import { syncFolder } from '../base/folders.js'
 import { parseJson, stringifyJson } from '../base/platform.js'
+import { withReserve } from '../base/reserve.js'
 
 export const BUCKET_FILE = 'BUCKET'
 /**
@@ -81,8 +83,11 @@ export async function readBucketRecord(directory: string): Promise<BucketRecord 
 export async function writeBucketRecord(directory: string, record: BucketRecord): Promise<void> {
   const path = join(directory, BUCKET_FILE)
   try {
-    await rm(`${path}.tmp`, { force: true })
-    await writeFile(`${path}.tmp`, `${stringifyJson(record)}\n`, { flag: 'wx', flush: true })
+    // A compaction begins with this record, so a full disk must not stop it.
+    await withReserve(directory, async () => {
+      await rm(`${path}.tmp`, { force: true })
+      await createStoreFile(directory, `${BUCKET_FILE}.tmp`, `${stringifyJson(record)}\n`)
+    })
     await rename(`${path}.tmp`, path)
     await syncFolder(directory)
   } catch (error) {

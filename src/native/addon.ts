@@ -37,8 +37,9 @@ export interface NativeBatch {
  * - `expired`: only what retention rules have hidden.
  * - `final`: only what another node's compaction has made final.
  * - `rekey`: the same as `all`, and it also rewrites the files that use older keys.
+ * - `state`: only the outdated values of the state log.
  */
-export type NativeCompaction = 'all' | 'expired' | 'final' | 'rekey'
+export type NativeCompaction = 'all' | 'expired' | 'final' | 'rekey' | 'state'
 
 /** A declaration, whose text only the TypeScript code understands. */
 export interface NativeDeclaration {

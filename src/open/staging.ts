@@ -1,10 +1,18 @@
 // Fills a directory with a copy of a store, for a clone, a restore or an update. The copy is staged in a subfolder, so it
 // does not become the directory's store until everything has arrived and been verified.
 import { existsSync, lstatSync, statSync } from 'node:fs'
-import { mkdir, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
+import { refuseNewInBuildFolder } from '../base/build-folders.js'
 import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
+import {
+  createStoreFile,
+  type FileAccess,
+  giveAccessTo,
+  makePrivateFolder,
+  storeAccessIn,
+} from '../base/file-access.js'
 import { syncFolder } from '../base/folders.js'
 import { now, pid, platform, wait } from '../base/platform.js'
 import { COPIED } from '../cluster/copy-stream.js'
@@ -23,7 +31,9 @@ const LOCK = 'LOCK'
  * What is moved out of the stage, in order. `runs` has the declared indexes of cold segments, which a restore brings.
  */
 const INSTALLED = ['runs', RESTORED_FILE, ...COPIED]
+/** Nobody else can enter the stage, so its files need their permissions only when they are installed. */
 const STAGE = '.clone'
+const STAGE_MODE = 0o700
 /** Together with its inode, this file identifies the directory in a bucket's lease. */
 export const WRITER_FILE = 'WRITER'
 /** A newly formatted volume contains this folder, and still counts as empty. */
@@ -53,6 +63,12 @@ export async function isVacant(directory: string): Promise<boolean> {
   return text === '' ? names.length === 1 : MARKER_TEXT.test(text ?? '')
 }
 
+/** Returns false if the directory exists. */
+function makeDirectory(directory: string): Promise<boolean> {
+  refuseNewInBuildFolder('store', directory)
+  return makePrivateFolder(directory)
+}
+
 /**
  * Runs `fill` while holding the writer's lock, which is released even if the process is killed. `advice` ends the error
  * message for a directory that is not empty.
@@ -65,7 +81,7 @@ export async function fillVacant<T>(
   const refuseOccupied = async (): Promise<void> => {
     if (!(await isVacant(directory))) throw invalidArgument(directory, `is not empty: ${advice}`)
   }
-  const isNew = (await mkdir(directory, { recursive: true })) !== undefined
+  const isNew = await makeDirectory(directory)
   await refuseOccupied()
   const lock = await lockDirectory(directory).catch((error) => Promise.reject(fromNative(error)))
   const removeDirectory = async (): Promise<void> => {
@@ -99,7 +115,7 @@ export async function fillForOpening(
 ): Promise<void> {
   const deadline = now() + lockTimeoutMs
   // Created here, so that a failed `fillVacant()` does not remove it while another process waits for its lock.
-  await mkdir(directory, { recursive: true })
+  await makeDirectory(directory)
   for (; ; await wait(LOCK_POLL_MS)) {
     signal?.throwIfAborted()
     try {
@@ -116,7 +132,7 @@ export async function newStage(directory: string): Promise<string> {
   const stage = join(directory, STAGE)
   await remove(directory, [...INSTALLED.toReversed(), BUCKET_FILE, STAGE])
   await markUnfinished(directory)
-  await mkdir(stage)
+  await mkdir(stage, STAGE_MODE)
   await syncFolder(directory)
   return stage
 }
@@ -131,7 +147,7 @@ async function markUnfinished(directory: string): Promise<void> {
     )
   ) {
     await remove(directory, [MARKER])
-    await writeFile(join(directory, MARKER), `clone ${pid}\n`, { flag: 'wx', flush: true })
+    await createStoreFile(directory, MARKER, `clone ${pid}\n`)
   }
 }
 
@@ -153,7 +169,8 @@ export async function replaceStore<T>(
 ): Promise<void> {
   const stage = join(directory, STAGE)
   await remove(directory, [STAGE])
-  await mkdir(stage)
+  await mkdir(stage, STAGE_MODE)
+  const access = await storeAccessIn(directory)
   const filled = await fill(stage).catch(async (error: unknown) => {
     await remove(directory, [STAGE]).catch(() => {})
     throw error
@@ -164,7 +181,10 @@ export async function replaceStore<T>(
   await syncFolder(directory)
   await remove(directory, INSTALLED)
   await beforeInstalling(filled)
-  await install(stage, directory)
+  await install(stage, directory, access)
+  // `beforeInstalling` may have written this file while the directory had no store to follow.
+  if (existsSync(join(directory, BUCKET_FILE)))
+    await giveAccessTo(join(directory, BUCKET_FILE), access, access.fileMode)
 }
 
 /** Removes the copy that a crash has left beside a store, because no purge would reach it. The caller must hold the lock. */
@@ -173,9 +193,12 @@ export async function removeLeftoverStage(directory: string): Promise<void> {
 }
 
 /** Moves a verified copy from its stage into the directory, and removes the marker. */
-export async function install(stage: string, directory: string): Promise<void> {
+export async function install(stage: string, directory: string, given?: FileAccess): Promise<void> {
+  const access = given ?? (await storeAccessIn(directory))
   for (const entry of await readdir(stage, { recursive: true, withFileTypes: true })) {
-    if (entry.isDirectory()) await syncFolder(join(entry.parentPath, entry.name))
+    const path = join(entry.parentPath, entry.name)
+    await giveAccessTo(path, access, entry.isDirectory() ? access.folderMode : access.fileMode)
+    if (entry.isDirectory()) await syncFolder(path)
   }
   for (const name of INSTALLED.filter((one) => existsSync(join(stage, one)))) {
     await renamePatiently(join(stage, name), join(directory, name))

@@ -6,6 +6,7 @@
  * - `DAMAGED`: a read has found damage, so the store refuses writes.
  * - `WRITER_FAILING`: nothing can be written, for example because the disk is full or a sync has failed.
  * - `WRITER_UNREACHABLE`: the server, or the process that writes the shared directory, does not answer.
+ * - `FILES_EXPOSED`: every user of the machine can read the store's files.
  * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
  * - `BUCKET_UNUSED`: the store has a continuous backup, but its writer was opened with `bucket: false`.
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
@@ -29,6 +30,7 @@ export type ProblemCode =
   | 'DAMAGED'
   | 'WRITER_FAILING'
   | 'WRITER_UNREACHABLE'
+  | 'FILES_EXPOSED'
   | 'BUCKET_FAILING'
   | 'BUCKET_UNUSED'
   | 'JOURNAL_FAILING'

@@ -159,7 +159,8 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
   readonly lockTimeoutMs?: number | undefined
   /**
    * Allows a directory on NFS or SMB. That is safe only if a single machine uses the store, and the file server
-   * reliably keeps its locks and synced data. Default: `false`.
+   * reliably keeps its locks and synced data. On FUSE or 9p, it takes the store over from any writer that has not closed
+   * it, so only one side of that folder may write. Default: `false`.
    */
   readonly networkFileSystem?: boolean | undefined
   /** Aborting it cancels opening, which rejects with `signal.reason`. The store is left unchanged. */
@@ -372,7 +373,7 @@ export interface RepairStep {
    * - `'copy'`: copies the intact values in `state/` to new files.
    * - `'salvage'`: rewrites a log file with its intact events, and with stubs in place of the lost ones.
    * - `'cut'`: truncates the log here.
-   * - `'remove'`: removes a file that lies after the cut, or the record of lost values.
+   * - `'remove'`: removes a file that lies after the cut or is no part of the log, or the record of lost values.
    */
   readonly action:
     | 'correct'

@@ -28,7 +28,7 @@ export async function syncFile() {}
 export async function syncData() {}
 
 /** The result holds no descriptor, which a killed process would never close. */
-export const open = inStep('open', (path: string, flags: string) => {
+export const open = inStep('open', (path: string, flags: string | number) => {
   fs.closeSync(fs.openSync(path, flags))
   let rest = fs.statSync(path).isFile() ? fs.readFileSync(path) : Buffer.alloc(0)
   return {
@@ -40,6 +40,8 @@ export const open = inStep('open', (path: string, flags: string) => {
     write: inStep('write', (text: string) => fs.appendFileSync(path, text)),
     // The id of a node depends on an inode.
     stat: async () => ({ ino: 1n }),
+    async chown() {},
+    async chmod() {},
     async close() {},
   }
 })

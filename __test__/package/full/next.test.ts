@@ -62,7 +62,7 @@ test('they keep it across a hot reload', async () => {
   expect(await order(server)).toBe(2)
 })
 
-test('a standalone server warns of the store that the next build deletes, and of no other', async () => {
+test('a standalone server refuses a store that the next build would delete, and no other', async () => {
   writeFileSync(join(folder, 'next.config.ts'), configWith("output: 'standalone'"))
   async function orderIn(path: string) {
     const server = await serve(folder, path, '.next/standalone/server.js')
@@ -72,10 +72,12 @@ test('a standalone server warns of the store that the next build deletes, and of
   const outside = newStore()
   await bin(folder, 'next', 'build')
   expect(await orderIn(outside)).toEqual({ orders: 1, warns: false })
-  expect(await orderIn('./data')).toEqual({ orders: 1, warns: true })
+  const refusing = await serve(folder, './data', '.next/standalone/server.js')
+  await expect(order(refusing)).rejects.toThrow()
+  expect(await refusing.stop()).toMatch(/Next\.js deletes .* no store is created/)
+  expect(existsSync(join(folder, '.next/standalone/data'))).toBe(false)
 
   await bin(folder, 'next', 'build')
-  expect(existsSync(join(folder, '.next/standalone/data'))).toBe(false)
   // The server must not find what it lacks in the project's own packages.
   rmSync(join(folder, 'node_modules'), { recursive: true })
   expect(await orderIn(outside)).toEqual({ orders: 2, warns: false })

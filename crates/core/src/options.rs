@@ -52,7 +52,10 @@ pub struct StoreOptions {
     /// events. With `read_only`, an index is used even if its last frame is damaged. Default:
     /// false.
     pub isolates_damage: bool,
-    /// Allows a directory on a network file system. Default: false.
+    /// Marks a log that is inside another store, as the state log is. Default: false.
+    pub is_inner: bool,
+    /// Allows a directory on a network file system, and relies on the file system's locks even where they may
+    /// not reach every user of the files. Default: false.
     pub network_file_system: bool,
     /// Commits through a journal; see [`Node`](crate::Node). Default: false.
     pub is_node: bool,
@@ -78,6 +81,7 @@ impl Default for StoreOptions {
             cache_bytes: limits::CACHE_DEFAULT_BYTES,
             objects: None,
             isolates_damage: false,
+            is_inner: false,
             network_file_system: false,
             is_node: false,
             origin: None,

@@ -19,6 +19,7 @@ use crate::work::{WriteTask, on_own_thread, start_write};
 /// - `expired`: only what retention rules have hidden.
 /// - `final`: only what another node's compaction has made final.
 /// - `rekey`: the same as `all`, and it also rewrites the files that use older keys.
+/// - `state`: only the outdated values of the state log.
 #[napi(string_enum = "lowercase")]
 #[derive(Clone, Copy)]
 pub enum NativeCompaction {
@@ -26,6 +27,7 @@ pub enum NativeCompaction {
     Expired,
     Final,
     Rekey,
+    State,
 }
 
 /// Cancels work once the store's JavaScript object is gone, as after a worker is terminated. Otherwise the work
@@ -76,6 +78,7 @@ impl NativeStore {
             NativeCompaction::Expired => Compaction::Expired,
             NativeCompaction::Final => Compaction::Final,
             NativeCompaction::Rekey => Compaction::Rekey,
+            NativeCompaction::State => Compaction::State,
         };
         let compact = move || {
             let Compacted { events, bytes, segments, files_left } =

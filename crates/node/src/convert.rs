@@ -68,6 +68,7 @@ pub fn error_json(error: &Error) -> Value {
         Error::CheckpointDiverged { position, .. } => json!({ "position": position }),
         Error::Corrupt { damage } => json!({ "damage": damage_json(damage) }),
         Error::Locked { path, pid, .. } => json!({ "path": path.to_string_lossy(), "pid": pid }),
+        Error::MayBeLocked { path } => json!({ "path": path.to_string_lossy(), "pid": null }),
         Error::Format { path, .. } | Error::DiskFull { path, .. } => {
             json!({ "path": path.to_string_lossy() })
         }

@@ -30,7 +30,9 @@ pub type SharedDeclaration = Arc<DeclarationState>;
 /// Looks for a declaration while a store opens, so that one without any needs no further call. The TypeScript code
 /// then reads it, and handles any error.
 pub fn first_declaration(store: &Store) -> SharedDeclaration {
-    let may_exist = !matches!(store.state().get(StateKind::Node, "personal"), Ok(None));
+    let get = |kind| store.state().get(kind, "personal");
+    // A lost value of the kind `Node` reads as absent, whereas one of the kind `Model` fails.
+    let may_exist = !matches!(get(StateKind::Node), Ok(None)) || get(StateKind::Model).is_err();
     let current = RwLock::new(NativeDeclaration { changes: may_exist.into(), text: String::new() });
     Arc::new(DeclarationState { current, has_unverified: AtomicBool::new(false) })
 }

@@ -150,6 +150,10 @@ impl Fs for FaultyFs {
         check_fault("network", path).map_or(Some("NFS"), |()| self.0.network(path))
     }
 
+    fn may_fill(&self) -> bool {
+        self.0.may_fill()
+    }
+
     fn keeps_allocations(&self, path: &Path) -> bool {
         self.0.keeps_allocations(path)
     }
@@ -194,6 +198,15 @@ impl File for FaultyFile {
     fn allocate(&self, length: u64) -> io::Result<()> {
         check_fault("allocate", &self.path)?;
         self.file.allocate(length)
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.file.free_bytes()
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        check_fault("truncate", &self.path)?;
+        self.file.truncate(length)
     }
 
     fn release(&self, range: Range<u64>) -> io::Result<()> {

@@ -7,7 +7,6 @@
 import type { Dir, Dirent } from 'node:fs'
 import {
   type FileHandle,
-  mkdir,
   open,
   opendir,
   readdir,
@@ -18,6 +17,7 @@ import {
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { messageOf } from '../../base/describe.js'
+import { type FileAccess, giveAccess, makeFolder, privateAccessIn } from '../../base/file-access.js'
 import { syncData, syncFile } from '../../base/file-sync.js'
 import { platform, randomBytes } from '../../base/platform.js'
 import type { Backend, BackendCall } from './backend.js'
@@ -80,13 +80,17 @@ export class FolderBackend implements Backend {
   put(key: string, body: Uint8Array, call: BackendCall): Promise<void> {
     return this.#retry(call, async (io) => {
       await this.#createRoot(io)
+      const access = await this.#accessOfObjects(io)
       const temporary = this.#temporaryPath()
       const folders = this.#foldersOf(key)
       this.#writing.add(temporary)
       try {
-        await this.#withFile(io, temporary, 'wx', (file) => writeAll(io, file, body))
+        await this.#withFile(io, temporary, 'wx', async (file) => {
+          await io(() => giveAccess(file, access, access.fileMode))
+          await writeAll(io, file, body)
+        })
         // Not recursive, because that would recreate the root if it has disappeared.
-        for (const folder of folders) await io(() => mkdir(folder)).catch(ignoring('EEXIST'))
+        for (const folder of folders) await io(() => makeFolder(folder, access))
         await io(() => rename(temporary, join(this.#root, key)))
       } catch (error) {
         await this.#calls.run(() => unlink(temporary)).catch(() => {})
@@ -247,15 +251,22 @@ export class FolderBackend implements Backend {
 
   async #createRoot(io: Io): Promise<void> {
     if (!(await this.#checkRoot(io))) {
-      // The folder is private, because the store's own directory may be. To share a backup, create the folder
-      // beforehand.
-      await io(() => mkdir(this.#root, 0o700)).catch(ignoring('EEXIST'))
+      const access = await io(() => privateAccessIn(dirname(this.#root)))
+      await io(() => makeFolder(this.#root, access))
       await this.#checkRoot(io)
     }
     this.#hasExisted = true
     if (this.#isRootSynced) return
     await this.#sync(io, dirname(this.#root)).catch(ignoring('EACCES', 'EROFS'))
     this.#isRootSynced = true
+  }
+
+  /** New objects follow the bucket's manifests. A new bucket is closed to other users, even in an existing folder. */
+  async #accessOfObjects(io: Io): Promise<FileAccess> {
+    const found = await io(() => stat(join(this.#root, 'manifests'))).catch(ignoring(...ABSENT))
+    if (found === undefined) return io(() => privateAccessIn(this.#root))
+    const { uid, gid, mode } = found
+    return { uid, gid, fileMode: mode & 0o666, folderMode: mode & 0o2777 }
   }
 
   /**
@@ -288,7 +299,7 @@ export class FolderBackend implements Backend {
     flags: string,
     use: (file: FileHandle) => Promise<T>,
   ): Promise<T> {
-    const file = await io(() => open(path, flags))
+    const file = await io(() => open(path, flags, 0o600))
     try {
       return await use(file)
     } finally {

@@ -1,7 +1,7 @@
-import { foldersSetAside } from '../../open/set-aside.js'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { command, OUTPUT } from '../command.js'
-import { withCompactingWriter } from '../compacting.js'
-import { WRITTEN_STORE, withReader } from '../stores.js'
+import { WRITTEN_STORE, withReader, withWriter } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const compact = command({
@@ -33,7 +33,9 @@ until they expire, unless you add --purge-bucket.`,
     const dryRun = values['dry-run'] === true
     const { rekey } = values
     if (dryRun) terminal.stopWhenOutputCloses()
-    const open = dryRun ? withReader : withCompactingWriter
+    const open: typeof withReader = dryRun
+      ? withReader
+      : (own, work) => withWriter(own, false, work)
     await open(call, async (store) => {
       const compacted = await store.compact({
         dryRun,
@@ -80,3 +82,13 @@ until they expire, unless you add --purge-bucket.`,
     return undefined
   },
 })
+
+/** Lists the folders in `damaged/`, of which each repair makes one. */
+function foldersSetAside(directory: string): string[] {
+  const all = join(directory, 'damaged')
+  try {
+    return readdirSync(all).map((name) => join(all, name))
+  } catch {
+    return []
+  }
+}

@@ -1,7 +1,6 @@
 import type { Store } from '../../store.js'
 import { command, OUTPUT } from '../command.js'
-import { withCompactingWriter } from '../compacting.js'
-import { WRITTEN_STORE, withReader } from '../stores.js'
+import { WRITTEN_STORE, withReader, withWriter } from '../stores.js'
 import { counted, size } from '../terminal.js'
 
 export const scavenge = command({
@@ -38,7 +37,7 @@ it compacts the store, after which no earlier deletion can be undone. A server c
       const { bytes } = await store.compact({ signal, onProgress: terminal.progress })
       await terminal.result(`${what} and ${size(bytes)} were removed`, { ...found, bytes })
     }
-    await (dryRun ? withReader(call, work) : withCompactingWriter(call, work))
+    await (dryRun ? withReader(call, work) : withWriter(call, false, work))
     return undefined
   },
 })

@@ -7,6 +7,7 @@ import type { WriterReport } from '../../log/calls.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import type { Problem } from '../../types/index.js'
 import { readBinding } from '../encryption/binding-record.js'
+import { exposedFilesOf } from './of-files.js'
 
 export const unknown = (name: string, message: string): Problem => ({
   code: 'UNKNOWN',
@@ -25,7 +26,8 @@ export async function writerReport(
   ofCluster?: Promise<Problem[]>,
 ): Promise<WriterReport> {
   const isReadOnly = !context.maySaveState
-  const [ofDisk, ofBucket, ofJournal = [], binding] = await Promise.all([
+  const [ofFiles, ofDisk, ofBucket, ofJournal = [], binding] = await Promise.all([
+    exposedFilesOf(context.directory),
     isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
     isReadOnly ? [] : unusedBucketOf(context),
     ofCluster,
@@ -35,6 +37,7 @@ export async function writerReport(
   const problems = [
     ...damageOf(context),
     ...ofDisk,
+    ...ofFiles,
     ...journalProblemOf(context),
     ...ofJournal,
     ...ofBucket,

@@ -1,6 +1,6 @@
 // Implements `store.backup()`, which copies the files of a store while it is in use.
 
-import { warnIfInBuildFolder } from '../../base/build-folders.js'
+import { refuseNewInBuildFolder, warnIfInBuildFolder } from '../../base/build-folders.js'
 import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
@@ -34,6 +34,7 @@ async function copy(
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
     )
   }
+  refuseNewInBuildFolder('backup', target)
   // Wait for earlier appends: one that is on its way to another process or to the journal is not in the files yet.
   const earlier = Promise.all([order.settled(), queue.settledBefore(queue.sequence)])
   // Save the consumers' checkpoints first, or a restored copy would repeat their latest work. A consumer that fails to

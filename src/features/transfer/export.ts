@@ -2,7 +2,7 @@
 
 import { coded } from '../../base/errors.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import type { StoreContext, WriterContext } from '../../log/context.js'
+import type { StoreContext } from '../../log/context.js'
 import { encryptionMissing } from '../../log/personal/codec/envelope.js'
 import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
 import { countMissed } from '../../log/read/missed.js'
@@ -23,7 +23,7 @@ const INCOMPLETE =
   'Events that the export may match have expired or were lost, so a store that imports it would compute wrong states. To move the store, make a backup. To export the remaining events, pass partial: true (--partial).'
 
 export async function exportEvents(
-  store: StoreContext & Partial<Pick<WriterContext, 'directory'>>,
+  store: StoreContext,
   target: string | NodeJS.WritableStream,
   { format, filters, partial, subject, signal, onProgress }: ReturnType<typeof exportOptions>,
   upTo?: number,
@@ -85,8 +85,7 @@ export async function exportEvents(
 
   // Only the archive of a deletion passes `upTo`.
   const argument = upTo === undefined ? 'target' : 'options.archive'
-  const directory = store.directory ?? store.shared?.directory
-  const place = { argument, isPrivate: subject !== undefined, directory }
+  const place = { argument, isPrivate: subject !== undefined }
   await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))
   progress.end()
   return { events: progress.events, skipped: skipped.count }

@@ -1,12 +1,11 @@
 // Writes an export to a stream or a file. A file is written under a temporary name, and renamed when it is complete.
 
-import type { Stats } from 'node:fs'
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import process from 'node:process'
+import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../../base/errors.js'
+import { giveAccess, privateAccessIn } from '../../base/file-access.js'
 import { syncFile } from '../../base/file-sync.js'
 import { randomBytes } from '../../base/platform.js'
 import { zstdCompressed } from './zstd.js'
@@ -15,12 +14,11 @@ import { zstdCompressed } from './zstd.js'
 const OTHER_FORMAT =
   /\.(parquet|pq|avro|orc|arrow|feather|csv|tsv|xlsx?|ods|xml|html?|ya?ml|sql|sqlite3?|db|duckdb|bson|msgpack|cbor|pdf|zip|7z|rar|tar|tgz|bz2|xz|zstd|lz4|br|snappy|gzip)(?:\.gz|\.zst)?$|\.zst\.gz$|\.(gz|zst)\.zst$/i
 
-/** Decides who can read a new file. */
-interface Access {
-  /** Whether only its owner can. */
+interface TargetOptions {
+  /** The name of the target, for messages. */
+  readonly argument: string
+  /** Whether a new file is closed even to the group of a setgid folder. */
   readonly isPrivate: boolean
-  /** The store's directory. Unless everybody can read the store's files, the new one is as private as they are. */
-  readonly directory?: string | undefined
 }
 
 /** Writes all chunks. After an error or abort, an existing file is unchanged. */
@@ -28,7 +26,7 @@ export async function writeTo(
   target: string | NodeJS.WritableStream,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
-  { argument, ...access }: Access & { readonly argument: string },
+  { argument, isPrivate }: TargetOptions,
 ): Promise<void> {
   // `pipeline()` would never settle.
   if (typeof target !== 'string' && target.writable === false) {
@@ -43,7 +41,7 @@ export async function writeTo(
   }
   try {
     if (typeof target === 'string')
-      await writeFile(target, compressedFor(target, chunks), signal, access)
+      await writeFile(target, compressedFor(target, chunks), signal, isPrivate)
     else await pipeline(chunks, target, { signal })
   } catch (error) {
     if (signal.aborted) throw signal.reason
@@ -68,7 +66,7 @@ async function writeFile(
   path: string,
   chunks: AsyncIterable<Buffer>,
   signal: AbortSignal,
-  { isPrivate, directory }: Access,
+  isPrivate: boolean,
 ): Promise<void> {
   // Resolve a symbolic link, so that it survives and points to the new file.
   const target = await realpath(path).catch(() => path)
@@ -78,10 +76,11 @@ async function writeFile(
   if (existing !== undefined && !existing.isFile()) return writeAll(await open(target, 'w'), chunks)
   const temporary = `${target}.${randomBytes(4).toString('hex')}.tmp`
   // The new file must never be more widely readable than the old one, even while it is being written.
-  const file = await open(temporary, 'wx', existing || isPrivate ? 0o600 : await modeFor(directory))
+  const file = await open(temporary, 'wx', 0o600)
   try {
     await writeAll(file, chunks, async () => {
-      if (existing !== undefined) await copyPermissions(file, existing)
+      if (existing !== undefined) await giveAccess(file, existing, existing.mode & 0o777)
+      else if (!isPrivate) await shareWithGroup(file, dirname(target))
       await syncFile(file)
     })
     signal.throwIfAborted()
@@ -93,24 +92,10 @@ async function writeFile(
   await syncDirectory(dirname(target))
 }
 
-/** Returns the mode for a new export, unless everybody can read the store. The umask still applies to it. */
-async function modeFor(directory: string | undefined): Promise<number | undefined> {
-  if (directory === undefined) return undefined
-  const manifest = await stat(join(directory, 'MANIFEST')).catch(() => undefined)
-  if (manifest === undefined || (manifest.mode & 0o004) !== 0) return undefined
-  const group = manifest.mode & 0o060
-  return group !== 0 && manifest.gid === process.getegid?.() ? 0o600 | group : 0o600
-}
-
-/** Copies the owner, group and mode of the replaced file to the new one, as far as this process is permitted to. */
-async function copyPermissions(file: FileHandle, { uid, gid, mode }: Stats): Promise<void> {
-  // Only root may change a file's owner. Others may choose among their own groups.
-  await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
-  const isOfGroup = (await file.stat()).gid === gid
-  // If the group could not be kept, the new group gets only the permissions of everyone else.
-  const permissions = isOfGroup ? mode : (mode & ~0o070) | ((mode & 0o007) << 3)
-  // Some file systems have no modes.
-  await file.chmod(permissions & 0o777).catch(() => {})
+/** A new export stays its maker's, and only a setgid folder shares it with a group. */
+async function shareWithGroup(file: FileHandle, folder: string): Promise<void> {
+  const { gid, fileMode } = await privateAccessIn(folder)
+  if (fileMode !== 0o600) await giveAccess(file, { uid: -1, gid }, fileMode)
 }
 
 async function writeAll(

@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { refuseNewInBuildFolder } from '../../base/build-folders.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
@@ -14,7 +15,6 @@ import {
   nativeStore,
   type OnOutcomes,
 } from '../../native/binding.js'
-import { reportingSetAside } from '../set-aside.js'
 import { type BucketChoice, settingsIn } from './options.js'
 import { bucketRefusal, refuseUnlessLocked } from './refusal.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
@@ -72,12 +72,14 @@ export async function openFiles(
 ): Promise<NativeStore> {
   const options = given.readOnly ? given : await forWriting(path, given)
   const { bucket } = options
+  if (!options.readOnly) {
+    if (options.create) refuseNewInBuildFolder('store', path)
+    if (bucket?.location.kind === 'folder') refuseNewInBuildFolder('bucket', bucket.location.path)
+  }
   const [isNode, origin] = [node !== undefined, node?.origin]
   // The spread comes last, because V8 is several times slower at adding members to a copied object.
-  const openEngine = (objects?: NativeObjects): Promise<NativeStore> =>
-    nativeStore.open({ path, isNode, origin, objects, opening, onOutcomes, ...options })
   const open = (objects?: NativeObjects): Promise<NativeStore> =>
-    options.readOnly ? openEngine(objects) : reportingSetAside(path, () => openEngine(objects))
+    nativeStore.open({ path, isNode, origin, objects, opening, onOutcomes, ...options })
   if (bucket === undefined) return open()
   const { objects, start } = coldObjectsOf(bucket.location)
   try {

@@ -2,7 +2,9 @@
 import { type FileHandle, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../../base/bounded-reads.js'
+import { giveAccess } from '../../base/file-access.js'
 import { now, parseJson, pid, platform, stringifyJson, wait } from '../../base/platform.js'
+import { withReserve } from '../../base/reserve.js'
 
 const NAME = 'LINK'
 /** How long a writer waits for readers to close the previous file. */
@@ -63,16 +65,15 @@ async function replaceFile(directory: string): Promise<FileHandle> {
 /** Only the holder of the store's lock may call this. */
 export async function writeDiscoveryFile(directory: string, content: DiscoveryFile): Promise<void> {
   const { uid, gid, mode } = await writersOf(directory)
-  const file = await replaceFile(directory)
-  try {
-    // Only root may change a file's owner. Other users can still set one of their own groups.
-    await file.chown(uid, gid).catch(() => file.chown(-1, gid).catch(() => {}))
-    const isOfGroup = (await file.stat()).gid === gid
-    await file.chmod(isOfGroup ? mode : mode & 0o606).catch(() => {})
-    await file.writeFile(`${stringifyJson(content)}\n`)
-  } finally {
-    await file.close()
-  }
+  await withReserve(directory, async () => {
+    const file = await replaceFile(directory)
+    try {
+      await giveAccess(file, { uid, gid }, mode)
+      await file.writeFile(`${stringifyJson(content)}\n`)
+    } finally {
+      await file.close()
+    }
+  })
 }
 
 /** Announces that the lock's holder is opening the directory as shared, so that other processes wait for it. */

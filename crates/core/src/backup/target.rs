@@ -40,7 +40,8 @@ impl Target {
         survey(&**fs, directory, shared.store_id)?;
         let fs = make_directory(shared, fs, directory)?;
         recovery::refuse_linked_folders(&*fs, directory)?;
-        let lock = match Lock::take(&*fs, directory) {
+        // A backup that was killed must not block the next one, and none overwrites newer events.
+        let lock = match Lock::take_over(&*fs, directory) {
             // Some file systems have no locks, but are good enough for a backup.
             Err(Error::Io { errno, .. }) if errno == "EOPNOTSUPP" => None,
             lock => Some(lock?),
@@ -366,8 +367,8 @@ fn last_event(
     Ok(last)
 }
 
-/// Creates the backup directory. Returns a file system that gives new files no wider permissions
-/// than the store has.
+/// Creates the backup directory. Returns a file system that gives new files the permissions of a copy
+/// of the store.
 fn make_directory(shared: &Shared, fs: &Arc<dyn Fs>, directory: &Path) -> Result<Arc<dyn Fs>> {
     let is_new = fs.kind(directory).at(directory)?.is_none();
     recovery::make_directory(&**fs, directory)?;

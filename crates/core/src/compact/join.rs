@@ -6,7 +6,7 @@ use super::Compacted;
 use super::exchange;
 use super::rewrite::rewrite;
 use super::segments::{LaterSegments, index_of, plan_merge, positions_of};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::log::{Layout, View};
 use crate::maintenance;
 use crate::options::StoreOptions;
@@ -75,10 +75,16 @@ pub(super) fn join_all(
         let Some((view, sources, after)) = found else { break };
         let before: u64 = sources.iter().map(|source| source.index.segment().end()).sum();
         watch.add_total(2 * before);
-        let new = rewrite(shared, &view, &sources, after.unlinked(), watch)?;
-        if exchange::use_rewritten(store, &sources, &view, &new, watch)? {
+        let joined = rewrite(shared, &view, &sources, after.unlinked(), watch).and_then(|new| {
+            Ok(exchange::use_rewritten(store, &sources, &view, &new, watch)?.then(|| new.end()))
+        });
+        // Merging frees next to nothing, so it waits for a compaction that has the room.
+        if let Err(Error::DiskFull { .. }) = joined {
+            break;
+        }
+        if let Some(end) = joined? {
             sum.segments += sources.len() as u64;
-            sum.bytes += before.saturating_sub(new.end());
+            sum.bytes += before.saturating_sub(end);
             for source in sources {
                 renewed.add(&positions_of(&source.index));
             }

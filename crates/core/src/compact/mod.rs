@@ -22,13 +22,14 @@ pub(crate) use exchange::has_old_key_index;
 pub(crate) use finished::FinishedRedactions;
 pub(crate) use offload::{cold_file, due_for_offloading, offload};
 pub(crate) use output::check_room_for_macs;
+use segments::with_freed_space;
 
 use crate::error::{Error, Result};
 use crate::integrity::KeyId;
 use crate::log::TombstoneSet;
 use crate::maintenance::{rebuild, remove_replaced};
 use crate::progress::{Unobserved, WorkCounter};
-use crate::raw::RawStore;
+use crate::raw::{Purpose, RawStore};
 use crate::recovery::remove_aside;
 use crate::segment::SegmentHeader;
 use crate::state::StateLog;
@@ -50,6 +51,8 @@ pub enum Compaction {
     /// Only expired events, and only in segments where they make up at least half of the remaining
     /// events.
     Expired,
+    /// Only the outdated values of the state log.
+    State,
 }
 
 /// The parameters of one compaction.
@@ -160,12 +163,17 @@ pub(crate) fn run(
 ) -> Result<Compacted> {
     let mut compacted = match task.what {
         Compaction::Expired => segments::compact(store, task, dry_run, watch)?,
+        Compaction::State => {
+            let bytes = store.with_reserve(Purpose::Rewrite, || state.compact(dry_run, watch))?;
+            Compacted { bytes, ..Compacted::default() }
+        }
         Compaction::All | Compaction::Rekey | Compaction::Final => {
             compact_all(store, state, task, dry_run, watch)?
         }
     };
     if !dry_run {
         compacted.files_left = remove_replaced(store.shared())? + store.fs().finish_removals();
+        store.shared().reserve.refill();
     }
     Ok(compacted)
 }
@@ -186,7 +194,8 @@ fn compact_all(
         // the compaction from freeing space.
         let _ = state.anchor_states();
     }
-    compacted.bytes += state.compact(dry_run, watch)?;
+    let compact_state = || state.compact(dry_run, watch);
+    compacted.bytes += with_freed_space(store, compacted.segments > 0, watch, compact_state)?;
     if task.what == Compaction::Rekey && !dry_run {
         state.rekey(watch)?;
     }

@@ -14,7 +14,7 @@ use crate::index::Part;
 use crate::index::keys::Family;
 use crate::log::Layout;
 use crate::progress::WorkCounter;
-use crate::raw::RawStore;
+use crate::raw::{Purpose, RawStore};
 use crate::segment::Segment;
 
 /// The time between two checks of a compaction that waits for offloading.
@@ -71,9 +71,12 @@ pub(crate) fn offload(store: &RawStore, segment: &Arc<Segment>, cold_file: &[u8]
     compacting_writer(store)?.begin()?;
     // Compression and the rebuilding of an index have temporary files of their own.
     let temporary = segment.path.with_extension("00.tmp");
-    replace_form(store, segment, SegmentForm::Cold, &temporary, || {
+    let write = || {
         let file = store.fs().open(&temporary, OpenMode::Create).at(&temporary)?;
         file.write_at(cold_file, 0).and_then(|()| file.sync()).at(&temporary)
+    };
+    store.with_reserve(Purpose::Removal, || {
+        replace_form(store, segment, SegmentForm::Cold, &temporary, write)
     })
 }
 

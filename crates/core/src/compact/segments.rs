@@ -5,6 +5,7 @@
 
 use std::slice;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roaring::{RoaringBitmap, RoaringTreemap};
 
@@ -25,11 +26,20 @@ use crate::maintenance;
 use crate::positions::Positions;
 use crate::progress::WorkCounter;
 use crate::query::redaction_saves;
-use crate::raw::RawStore;
+use crate::raw::{Purpose, RawStore};
 
 /// Older releases kept a record for every purged event. Such a segment is rewritten to save space
 /// if at least one in this many of its events is purged.
 const OLD_RECORDS_RATIO: u64 = 8;
+
+/// The pauses of a step that waits for the space of replaced files. An idle reader in another process
+/// takes about a second to let go.
+const FREEING_PAUSES: [Duration; 4] = [
+    Duration::from_millis(20),
+    Duration::from_millis(200),
+    Duration::from_millis(800),
+    Duration::from_secs(2),
+];
 
 /// Purges hidden events and redacted content from the log's files.
 pub(super) fn compact(
@@ -47,9 +57,11 @@ pub(super) fn compact(
         return Ok(estimated);
     }
     // An earlier compaction may have been interrupted before it rebuilt the key index.
-    let all_again = exchange::note_old_key_index(store)?;
-    if task.what != Compaction::Expired {
-        exchange::seal_if(store, |view, part| Ok(find(view, part, task)?.is_due()))?;
+    let all_again = store.with_reserve(Purpose::Removal, || exchange::note_old_key_index(store))?;
+    // On a full disk, no append will fill the active segment.
+    if task.what != Compaction::Expired || exchange::compacting_writer(store)?.lacks_space() {
+        let is_due = |view: &View, part: &Part| Ok(find(view, part, task)?.is_due());
+        store.with_reserve(Purpose::Rewrite, || exchange::seal_if(store, is_due))?;
     }
     let (shared, mut sum) = (store.shared(), Compacted::default());
     // Hold no references to segments here, so that each old file's space is freed for the next
@@ -61,22 +73,12 @@ pub(super) fn compact(
     let mut after = LaterSegments::default();
     let count = shared.layout().segments.len();
     for nth in (0..count).rev() {
-        let mut is_again = all_again;
-        // Retry if a deletion or an undelete changes the segment during the rewrite.
-        while let Some((view, plan)) =
-            maintenance::with_view(shared, |view| plan_segment(view, nth, task, &after))?
-        {
-            let unlinked = borrowing(|| after.with(&plan.index, &plan.removed))?;
-            let sources = slice::from_ref(&plan);
-            let new = rewrite(shared, &view, sources, &unlinked, watch)?;
-            if exchange::use_rewritten(store, sources, &view, &new, watch)? {
-                sum.segments += 1;
-                sum.events += plan.count;
-                sum.bytes += plan.index.segment().end().saturating_sub(new.end());
-                is_again = true;
-                break;
-            }
-        }
+        let purge = || purge_segment(store, nth, task, &after, watch);
+        let purged = with_freed_space(store, sum.segments > 0, watch, purge)?;
+        let is_again = all_again || purged.segments > 0;
+        sum.segments += purged.segments;
+        sum.events += purged.events;
+        sum.bytes += purged.bytes;
         maintenance::with_view(shared, |view| {
             let Some(index) = index_of(view, nth) else { return Ok(()) };
             if is_again && index.segment().header.is_compacted {
@@ -89,8 +91,51 @@ pub(super) fn compact(
     let joined = join::join_all(store, &mut renewed, watch)?;
     sum.segments += joined.segments;
     sum.bytes += joined.bytes;
-    exchange::renew_key_index(store, renewed)?;
-    Ok(sum)
+    let renew = || exchange::renew_key_index(store, renewed.clone());
+    with_freed_space(store, sum.segments > 0, watch, renew).map(|()| sum)
+}
+
+/// Rewrites the n-th segment, if it needs that.
+fn purge_segment(
+    store: &RawStore,
+    nth: usize,
+    task: Task<'_>,
+    after: &LaterSegments,
+    watch: &WorkCounter<'_>,
+) -> Result<Compacted> {
+    let shared = store.shared();
+    // Retry if a deletion or an undelete changes the segment during the rewrite.
+    while let Some((view, plan)) =
+        maintenance::with_view(shared, |view| plan_segment(view, nth, task, after))?
+    {
+        let unlinked = borrowing(|| after.with(&plan.index, &plan.removed))?;
+        let sources = slice::from_ref(&plan);
+        let new = rewrite(shared, &view, sources, &unlinked, watch)?;
+        if exchange::use_rewritten(store, sources, &view, &new, watch)? {
+            let bytes = plan.index.segment().end().saturating_sub(new.end());
+            return Ok(Compacted { events: plan.count, bytes, segments: 1, files_left: 0 });
+        }
+    }
+    Ok(Compacted::default())
+}
+
+/// Runs a step with the reserve. If this compaction `has_replaced` files, it also waits for their
+/// space, which is free only once every reader has let go of them.
+pub(super) fn with_freed_space<T>(
+    store: &RawStore,
+    has_replaced: bool,
+    watch: &WorkCounter<'_>,
+    mut step: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    let mut pauses = FREEING_PAUSES.iter().filter(|_| has_replaced && store.fs().may_fill());
+    loop {
+        let result = store.with_reserve(Purpose::Rewrite, &mut step);
+        let (Err(Error::DiskFull { .. }), Some(pause)) = (&result, pauses.next()) else {
+            return result;
+        };
+        watch.report()?;
+        std::thread::sleep(*pause);
+    }
 }
 
 /// The positions of an index.

@@ -173,7 +173,7 @@ impl Expiry {
                 // Expiry frees space, so it goes on without an anchor if the disk is full.
                 tombstone.id = state.next_generation().ok().flatten().map_or(id, |anchor| anchor.0);
             }
-            store.commit(nothing(), tombstone, self.precondition, &[])?;
+            store.commit(&nothing(), &tombstone, self.precondition, &[])?;
             self.precondition.tombstone_count += 1;
         }
         Ok(events)

@@ -245,6 +245,16 @@ pub enum Error {
         /// Whether the store was to be repaired.
         repairing: bool,
     },
+    /// The lock file names a writer that the file system's locks do not exclude.
+    #[error(
+        "the store at {} may be open for writing on the other side of a shared folder, which locks do not cross: \
+         close it there. If that process has ended without closing it, delete the store's file LOCK",
+        path.display()
+    )]
+    MayBeLocked {
+        /// The store's directory.
+        path: PathBuf,
+    },
     /// The path does not lead to a store, or to one of a newer format.
     #[error("{}: {reason}", path.display())]
     Format {
@@ -380,7 +390,7 @@ impl Error {
             Self::CheckpointDiverged { .. } => "ERR_CHECKPOINT_DIVERGED",
             Self::Corrupt { .. } => "ERR_CORRUPT",
             Self::Key { .. } => "ERR_KEY",
-            Self::Locked { .. } => "ERR_LOCKED",
+            Self::Locked { .. } | Self::MayBeLocked { .. } => "ERR_LOCKED",
             Self::Format { .. } => "ERR_FORMAT",
             Self::Overloaded { .. } => "ERR_OVERLOADED",
             Self::Io { .. }
@@ -416,6 +426,7 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Locked { .. }
+            | Self::MayBeLocked { .. }
             | Self::Overloaded { .. }
             | Self::DiskFull { .. }
             | Self::Bucket { fault: BucketFault::Locked | BucketFault::Unreachable, .. }

@@ -278,6 +278,10 @@ impl Fs for SegmentFs {
         self.inner.network(path)
     }
 
+    fn may_fill(&self) -> bool {
+        self.inner.may_fill()
+    }
+
     fn keeps_allocations(&self, path: &Path) -> bool {
         self.inner.keeps_allocations(path)
     }

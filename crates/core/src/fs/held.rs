@@ -125,7 +125,8 @@ impl Fs for HeldFs {
         let (mut parent, mut name) = (Arc::clone(self.store.folder()), PathBuf::new());
         for last in self.name(path)? {
             name.push(last);
-            let is_new = parent.create_folder(Path::new(last))?;
+            let mode = FilePermissions::folder_mode(self.store.permissions());
+            let is_new = parent.create_folder(Path::new(last), mode)?;
             parent = Arc::new(parent.own_folder(Path::new(last))?);
             if is_new {
                 if let Some(permissions) = self.store.permissions() {
@@ -218,6 +219,10 @@ impl Fs for HeldFs {
 
     fn network(&self, path: &Path) -> Option<&'static str> {
         self.folder(self.name(path).ok()?).ok()?.network()
+    }
+
+    fn may_fill(&self) -> bool {
+        true
     }
 
     fn keeps_allocations(&self, path: &Path) -> bool {

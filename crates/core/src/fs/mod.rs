@@ -15,6 +15,7 @@ mod disk;
 mod first_touch;
 mod forms;
 mod held;
+mod lock_note;
 mod map;
 mod memory;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
@@ -118,7 +119,7 @@ pub trait Fs: Send + Sync + Debug {
     ) -> io::Result<Option<Arc<dyn Fs>>> {
         Ok(None)
     }
-    /// Like [`Fs::hold`], for a copy of a store: new files get these permissions.
+    /// Like [`Fs::hold`], for a copy of a store that has these permissions.
     fn hold_copy(
         &self,
         _directory: &Path,
@@ -131,7 +132,7 @@ pub trait Fs: Send + Sync + Debug {
     fn permissions(&self, _directory: &Path) -> Option<FilePermissions> {
         None
     }
-    /// Sets a store's permissions on a new directory.
+    /// Sets the permissions of a new directory for a copy of a store that has these permissions.
     fn set_permissions(&self, _directory: &Path, _permissions: &FilePermissions) {}
     /// A file created through this file system that the store's owner cannot write to, because this process was
     /// not allowed to change its owner.
@@ -140,7 +141,7 @@ pub trait Fs: Send + Sync + Debug {
     }
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Creates a directory and its missing parents.
+    /// Creates a directory and its missing parents. Outside a store, they are closed to other users.
     fn create_dir_all(&self, _path: &Path) -> io::Result<()> {
         refused()
     }
@@ -207,6 +208,10 @@ pub trait Fs: Send + Sync + Debug {
     fn network(&self, _path: &Path) -> Option<&'static str> {
         None
     }
+    /// Whether this is a disk, on which a store keeps a reserve of space.
+    fn may_fill(&self) -> bool {
+        false
+    }
     /// Whether overwriting allocated space never needs new space.
     ///
     /// False on copy-on-write file systems, where a write through a mapping could still fail on a full disk.
@@ -257,6 +262,15 @@ pub trait File: Send + Sync + Debug {
     fn allocate(&self, _length: u64) -> io::Result<()> {
         refused()
     }
+    /// The free space of the file's file system. It is `None` if that is unknown, or if allocating
+    /// there may be as slow as writing.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+    /// Shortens a file that is never mapped.
+    fn truncate(&self, _length: u64) -> io::Result<()> {
+        refused()
+    }
     /// Reserves the space of an unused range, where `allocate` leaves a hole.
     fn reserve(&self, _range: Range<u64>) -> io::Result<()> {
         Ok(())
@@ -277,6 +291,11 @@ pub trait File: Send + Sync + Debug {
     /// then also fails once another holder has written its own.
     fn note_lock_holder(&self, pid: Option<u32>) -> io::Result<()> {
         self.write_at(holder_line(pid).as_bytes(), 0)
+    }
+    /// Whether this lock file names a holder that may still be running, although the caller has got
+    /// the lock. That is possible where locks do not reach across a file system.
+    fn may_be_held_elsewhere(&self) -> bool {
+        false
     }
     /// Maps the whole file for reading. Returns `None` where reading makes a copy anyway.
     fn map(&self) -> io::Result<Option<Map>>;

@@ -20,7 +20,7 @@ const FOLDER: &str = ".removed";
 fn move_away(store: &Folder, (folder, name): (&Folder, &Path)) -> io::Result<PathBuf> {
     let away = Path::new(FOLDER).join(format_uuid(&random::uuid(random::fill)));
     loop {
-        store.create_folder(Path::new(FOLDER))?;
+        store.create_folder(Path::new(FOLDER), 0o700)?;
         if store.is_link(Path::new(FOLDER)) {
             return Err(super::through_link(Path::new(FOLDER)));
         }

@@ -16,6 +16,7 @@ use super::damage::FoundDamage;
 use super::layout::Layout;
 use super::listeners::Listeners;
 use super::replaced::ReplacedSegments;
+use super::reserve::{Reserve, reserve_for};
 use super::tombstones::TombstoneSet;
 use super::view::View;
 use crate::error::{AtPath, Damage, Error, MANIFEST, OPENED_FOR_READING, Result};
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
     pub(crate) options: StoreOptions,
     pub(crate) store_id: [u8; 16],
+    pub(crate) reserve: Arc<Reserve>,
     /// The store as the owner of files that are derived from the whole log.
     pub(crate) owner: Owner,
     /// Position of the first event that readers may not see yet.
@@ -86,6 +88,7 @@ impl Shared {
         directory: PathBuf,
         options: StoreOptions,
         store_id: [u8; 16],
+        reserve: Arc<Reserve>,
     ) -> Self {
         let keys = options.integrity.as_ref().map(|integrity| integrity.derived_keys(store_id));
         Self {
@@ -94,6 +97,7 @@ impl Shared {
             directory,
             options,
             store_id,
+            reserve,
             owner: Owner { store_id, keys: keys.unwrap_or_default().into() },
             watermark: AtomicU64::new(0),
             synced: AtomicU64::new(0),
@@ -113,6 +117,17 @@ impl Shared {
             catalog: Mutex::default(),
             tailer: OnceLock::new(),
         }
+    }
+
+    /// Runs `allocate`, which lets the segment `number` grow to `bytes`, and makes the reserve large
+    /// enough for that. The state log needs none, but leaves lent space alone too.
+    pub(crate) fn allocate_covered(
+        &self,
+        segment: (u64, u64),
+        allocate: impl FnOnce() -> std::io::Result<()>,
+    ) -> std::io::Result<()> {
+        let length = if self.options.is_inner { 0 } else { reserve_for(&self.layout(), segment) };
+        self.reserve.behind(length, allocate)
     }
 
     pub(crate) fn integrity(&self) -> Option<&Integrity> {

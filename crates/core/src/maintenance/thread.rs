@@ -3,6 +3,7 @@
 //! immediately, even in the middle of a merge. The writer waits only if maintenance falls far
 //! behind.
 
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -45,6 +46,15 @@ pub(crate) struct Spare {
     pub(crate) path: PathBuf,
     pub(crate) number: u64,
     pub(crate) size: u64,
+}
+
+/// How a segment gets its disk space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Allocation {
+    /// Only if there is also room for the reserve.
+    Covered,
+    /// From whatever is free, which may be on loan from the reserve.
+    Borrowed,
 }
 
 /// A job for the maintenance thread.
@@ -188,7 +198,7 @@ impl MaintenanceThread {
 
     /// Returns a segment file of at least `size` bytes, creating it if none was prepared. A file
     /// that failed to sync is never returned again, because its state on disk is unknown.
-    pub(crate) fn take_spare(&self, number: u64, size: u64) -> Result<Spare> {
+    pub(crate) fn take_spare(&self, number: u64, size: u64, how: Allocation) -> Result<Spare> {
         let mut state = self.state.lock();
         while state.preparing {
             self.changed.wait(&mut state);
@@ -199,17 +209,33 @@ impl MaintenanceThread {
         drop(state);
         let spare = match ready {
             Some(spare) => spare,
-            None => self.make_spare(number, size)?,
+            None => self.make_spare(number, size, how)?,
         };
         if spare.size >= size {
             return Ok(spare);
         }
-        if let Err(error) = spare.file.allocate(size).at(&spare.path) {
+        if let Err(error) = self.allocate(&*spare.file, (number, size), how).at(&spare.path) {
+            let _ = spare.file.release(spare.size..size);
             self.state.lock().spare = Some(spare);
             return Err(error);
         }
         spare.file.sync().at(&spare.path)?;
         Ok(Spare { size, ..spare })
+    }
+
+    fn allocate(
+        &self,
+        file: &dyn File,
+        (number, size): (u64, u64),
+        how: Allocation,
+    ) -> io::Result<()> {
+        let taken = if ALLOCATES_HOLES { 0 } else { size };
+        match how {
+            Allocation::Covered => {
+                self.shared.allocate_covered((number, taken), || file.allocate(size))
+            }
+            Allocation::Borrowed => file.allocate(size),
+        }
     }
 
     /// Keeps a file from [`Self::take_spare`] that was not used, for the next call.
@@ -220,7 +246,7 @@ impl MaintenanceThread {
     /// Creates a segment's file and lists it in the manifest. A file from an earlier attempt is
     /// replaced atomically and never removed first, because a power cut must not leave a sealed
     /// segment without a successor.
-    fn make_spare(&self, number: u64, size: u64) -> Result<Spare> {
+    fn make_spare(&self, number: u64, size: u64, how: Allocation) -> Result<Spare> {
         let (fs, path) = (&self.shared.fs, self.shared.segment_path(number));
         if fs.kind(&path).at(&path)?.is_some() && !is_spare(&**fs, &path)? {
             return Err(Error::format(&path, "is a segment already"));
@@ -229,7 +255,7 @@ impl MaintenanceThread {
         let made = fs
             .open(&unfinished, OpenMode::Create)
             .and_then(|file| {
-                file.allocate(size)?;
+                self.allocate(&*file, (number, size), how)?;
                 if ALLOCATES_HOLES {
                     // The header is written after the previous segment is sealed, and must not fail
                     // then for lack of space.
@@ -488,10 +514,15 @@ impl MaintenanceThread {
             self.do_new_jobs(jobs);
             Ok(())
         };
+        let reserve = &self.shared.reserve;
+        reserve.refill();
         // Parts that the key index does not cover slow down every append, so indexing them takes
-        // priority over merging.
+        // priority over merging. It must not take the space that a compaction has borrowed, though.
         let mut between = || {
             jobs_first()?;
+            if reserve.is_short() {
+                return Ok(());
+            }
             extend_key_index(&self.shared, &mut jobs_first)
         };
         self.write_runs();
@@ -505,7 +536,9 @@ impl MaintenanceThread {
             }
             if self.closing.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
         };
-        let _ = merge_key_index(&self.shared, &mut unless_closing);
+        if !reserve.is_short() {
+            let _ = merge_key_index(&self.shared, &mut unless_closing);
+        }
         let built = build_missing(&self.shared, &mut unless_closing);
         self.state.lock().build_error = built.err();
         let _ = update_catalog(&self.shared);
@@ -536,7 +569,7 @@ impl MaintenanceThread {
             }
             state.preparing = true;
         }
-        let spare = self.make_spare(number, size)?;
+        let spare = self.make_spare(number, size, Allocation::Covered)?;
         self.state.lock().spare = Some(spare);
         Ok(())
     }

@@ -9,7 +9,7 @@ use crate::format::manifest::Manifest;
 use crate::fs::Fs;
 use crate::log::{CopiedBlock, End, Shared};
 use crate::options::StoreOptions;
-use crate::progress::Unobserved;
+use crate::progress::{Unobserved, WorkCounter};
 use crate::query::Checkpoint;
 use crate::recovery;
 
@@ -40,8 +40,8 @@ impl RawStore {
         self.shared.refuses_writes().map_or(Ok(()), Err)
     }
 
-    /// Opens a store in a directory inside this one, or makes it there. The lock of this store
-    /// covers it, until its threads have ended.
+    /// Opens a store in a directory inside this one, or makes it there. It shares this store's
+    /// reserve, and its lock until its threads have ended.
     pub(crate) fn open_inner(&self, directory: PathBuf, options: StoreOptions) -> Result<Self> {
         let (fs, host) = (Arc::clone(&self.shared.fs), Arc::clone(&self.shared.host));
         if options.read_only {
@@ -49,7 +49,8 @@ impl RawStore {
         }
         let lock = self.lock.lock().clone().ok_or(Error::Closed)?;
         recovery::make_directory(&*fs, &directory)?;
-        Self::open_locked(fs, host, directory, options, lock, |_| Ok(()))
+        let (held, watch) = ((lock, Arc::clone(&self.shared.reserve)), WorkCounter::unobserved());
+        Self::open_watched(fs, host, directory, options, held, |_| Ok(()), &watch)
     }
 
     /// Whether the manifest or the log says that the store has a state log.

@@ -3,6 +3,7 @@
 //! The event log and the state log are both raw stores. Compaction, backups, retention and repair
 //! are built on this layer, which depends on none of them.
 
+mod borrowing;
 mod indexes;
 mod inner;
 mod opening;
@@ -30,6 +31,8 @@ use crate::segment::Segment;
 use crate::submission::{Append, AppendOptions, SubmissionBuilder};
 use crate::tailer::Tailer;
 use crate::writer::{Waiter, Writer};
+
+pub(crate) use borrowing::Purpose;
 
 /// Statistics of a store.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -260,6 +263,18 @@ impl RawStore {
     /// `precondition` or a fencing token no longer holds.
     pub(crate) fn commit(
         &self,
+        append: &[u8],
+        tombstone: &Tombstone,
+        precondition: Precondition,
+        fencing_tokens: &[FencingToken],
+    ) -> Result<Receipt> {
+        self.with_reserve(Purpose::Removal, || {
+            self.try_commit(append.to_vec(), tombstone.clone(), precondition, fencing_tokens)
+        })
+    }
+
+    fn try_commit(
+        &self,
         append: Vec<u8>,
         tombstone: Tombstone,
         precondition: Precondition,
@@ -310,7 +325,10 @@ impl RawStore {
 
     /// Writes a replicated commit to the log.
     pub(crate) fn apply(&self, commit: &Commit<'_>) -> Result<()> {
-        self.working_writer()?.ok_or(Error::Closed)?.apply(commit)?;
+        let writer = self.working_writer()?.ok_or(Error::Closed)?;
+        // A node reaches a deletion only through the appends that precede it in the journal.
+        let purpose = commit.tombstone.as_ref().map_or(Purpose::Progress, |_| Purpose::Removal);
+        self.with_reserve(purpose, || writer.apply(commit))?;
         if commit.tombstone.is_some() {
             self.deletion_copy.lock().update(&self.shared);
         }

@@ -12,11 +12,11 @@ use crate::format::manifest::{self, Manifest};
 use crate::format::published::{self, PublishedPage};
 use crate::fs::Fs;
 use crate::host::{Host, random_uuid};
-use crate::log::{DeletionCopy, Shared, SyncTracker};
+use crate::log::{DeletionCopy, Reserve, Shared, SyncTracker};
 use crate::maintenance;
 use crate::maintenance::thread::MaintenanceThread;
 use crate::options::StoreOptions;
-use crate::progress::{Progress, Unobserved, WorkCounter};
+use crate::progress::{Progress, WorkCounter};
 use crate::recovery::{self, LOCK, Lock, RecoveredLog, Recovery};
 use crate::tailer::Tailer;
 use crate::writer::Writer;
@@ -60,8 +60,21 @@ impl RawStore {
         recovery::make_directory(&*fs, &directory)?;
         let fs = hold(fs, &directory, &[LOCK, manifest::NAME])?;
         recovery::refuse_linked_folders(&*fs, &directory)?;
-        let lock = Arc::new(Lock::take(&*fs, &directory)?);
-        Self::open_watched(fs, host, directory, options, lock, prepare, &watch)
+        let take = if options.network_file_system { Lock::take_over } else { Lock::take };
+        let (lock, reserve) = (Arc::new(take(&*fs, &directory)?), Reserve::new(&fs, &directory));
+        let open = || {
+            let (fs, host) = (Arc::clone(&fs), Arc::clone(&host));
+            let held = (Arc::clone(&lock), Arc::clone(&reserve));
+            Self::open_watched(fs, host, directory.clone(), options.clone(), held, prepare, &watch)
+        };
+        match open() {
+            // Recovery may need space, and only an open store can free some.
+            Err(error @ Error::DiskFull { .. }) => {
+                let loan = reserve.lend(|_| 0);
+                if loan.has_freed { open() } else { Err(error) }
+            }
+            opened => opened,
+        }
     }
 
     /// Opens a store for writing whose lock is taken.
@@ -73,23 +86,16 @@ impl RawStore {
         lock: Arc<Lock>,
         prepare: Prepare,
     ) -> Result<Self> {
-        Self::open_watched(
-            fs,
-            host,
-            directory,
-            options,
-            lock,
-            prepare,
-            &WorkCounter::new(&Unobserved),
-        )
+        let held = (lock, Reserve::new(&fs, &directory));
+        Self::open_watched(fs, host, directory, options, held, prepare, &WorkCounter::unobserved())
     }
 
-    fn open_watched(
+    pub(super) fn open_watched(
         fs: Arc<dyn Fs>,
         host: Arc<dyn Host>,
         directory: PathBuf,
         options: StoreOptions,
-        lock: Arc<Lock>,
+        (lock, reserve): (Arc<Lock>, Arc<Reserve>),
         prepare: Prepare,
         watch: &WorkCounter<'_>,
     ) -> Result<Self> {
@@ -101,7 +107,7 @@ impl RawStore {
         let own_id = manifest.as_ref().map(|manifest| manifest.store_id);
         let given_id = options.origin.map(|(id, _)| id);
         let store_id = own_id.or(given_id).unwrap_or_else(|| random_uuid(&*host));
-        let shared = Arc::new(Shared::new(fs, host, directory, options, store_id));
+        let shared = Arc::new(Shared::new(fs, host, directory, options, store_id, reserve));
         let manifest = manifest.map_or_else(|| recovery::create(&shared), Ok)?;
         if manifest.read_only {
             return Err(Error::format(&shared.directory, NEWER_WRITER));
@@ -219,12 +225,14 @@ impl RawStore {
             return Err(Error::format(directory, NO_STORE));
         };
         let options = recovery::admit(&*fs, directory, &manifest, options)?;
+        let reserve = Reserve::new(&fs, directory);
         let shared = Arc::new(Shared::new(
             fs,
             Arc::clone(host),
             directory.to_owned(),
             options,
             manifest.store_id,
+            reserve,
         ));
         let page = PublishedPage::open(&*shared.fs, &shared.directory);
         let published = page.as_ref().and_then(PublishedPage::read);

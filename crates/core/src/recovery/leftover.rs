@@ -1,18 +1,20 @@
 //! Handles leftover segments, which are in the log's directory but do not belong to the log. They
 //! appear when a backup is copied over a newer store, or two stores are copied into one directory.
-//! MANIFEST and HEAD identify the log, and the other files are moved aside. If those two contradict
-//! each other, nothing is touched.
+//! MANIFEST and HEAD identify the log. The other files may be the only copy of newer events, so the
+//! store is not written until a repair has moved them aside. The state log does that by itself.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::aside::new_directory;
+use super::read_published;
 use crate::error::{AtPath, Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::manifest::Manifest;
 use crate::format::published::HeadContents;
 use crate::fs::{Kind, OpenMode};
 use crate::log::Shared;
+use crate::maintenance::may_have_lost_events;
 use crate::maintenance::thread::Spare;
 use crate::segment::{HEADER_PAGE, ScanStep, Scanner, Segment, is_spare, parse_file_name};
 
@@ -114,11 +116,42 @@ fn is_outdated(
     Ok(false)
 }
 
-/// Moves files into a new directory for files that the store no longer uses.
-pub(super) fn set_aside(shared: &Shared, files: &[PathBuf]) -> Result<()> {
-    if files.is_empty() {
-        return Ok(());
+/// Finds replaced segments that may have events which the log has lost.
+pub(super) fn found_again(shared: &Shared, names: &[String]) -> Vec<PathBuf> {
+    let layout = shared.layout();
+    let found = names.iter().filter(|name| may_have_lost_events(name, &layout));
+    found.map(|name| shared.segments_directory().join(name)).collect()
+}
+
+/// Finds all files that keep an intact store from being written.
+pub(crate) fn leftovers_of(shared: &Shared) -> Result<Vec<PathBuf>> {
+    let (layout, manifest) = (shared.layout(), Manifest::read(&*shared.fs, &shared.directory)?);
+    let (Some(last), Some(manifest)) = (layout.segments.last(), manifest) else {
+        return Ok(Vec::new());
+    };
+    let folder = shared.segments_directory();
+    let names = shared.fs.list(&folder).at(&folder)?;
+    let published = read_published(shared).filter(|own| own.store_id == manifest.store_id);
+    let mut found = find(shared, &manifest, published, &names, last, None)?;
+    found.extend(found_again(shared, &names));
+    Ok(found)
+}
+
+/// Fails if the event log has leftovers. Those of the state log are moved aside.
+pub(super) fn settle(shared: &Shared, files: &[PathBuf]) -> Result<()> {
+    let Some(first) = files.first() else { return Ok(()) };
+    if shared.options.is_inner {
+        return set_aside(shared, files);
     }
+    let reason = "this file is no part of the store's log, and may have events that the log lacks. That happens when \
+                  a backup is copied over a newer store, or was interrupted. Copy the directory if you need those \
+                  events. Then run 'tetralog repair' or Store.repair(), which moves such files to damaged/. Until \
+                  then, the store opens only for reading";
+    Err(Error::format(first, reason))
+}
+
+/// Moves files into a new directory for files that the store no longer uses.
+fn set_aside(shared: &Shared, files: &[PathBuf]) -> Result<()> {
     let (fs, segments) = (&*shared.fs, shared.segments_directory());
     let (folder, missing) = new_directory(fs, &shared.directory)?;
     for made in missing {

@@ -17,10 +17,27 @@ pub(crate) struct Lock {
     is_noted: bool,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Taker {
+    Writer,
+    Trusting,
+    Repair,
+}
+
 impl Lock {
-    /// Takes the lock, and writes this process's id into it.
+    /// Takes the lock, and writes this process's id into it. Fails if the last holder may still be
+    /// running where the lock does not reach.
     pub(crate) fn take(fs: &dyn Fs, directory: &Path) -> Result<Self> {
-        let mut lock = Self::take_unnoted(fs, directory, false)?;
+        Self::take_noted(fs, directory, Taker::Writer)
+    }
+
+    /// Like [`Lock::take`], but relies on the file system's lock alone.
+    pub(crate) fn take_over(fs: &dyn Fs, directory: &Path) -> Result<Self> {
+        Self::take_noted(fs, directory, Taker::Trusting)
+    }
+
+    fn take_noted(fs: &dyn Fs, directory: &Path, taker: Taker) -> Result<Self> {
+        let mut lock = Self::take_unnoted(fs, directory, taker)?;
         lock.file.note_lock_holder(Some(std::process::id())).at(&directory.join(LOCK))?;
         lock.is_noted = true;
         Ok(lock)
@@ -28,12 +45,15 @@ impl Lock {
 
     /// Takes the lock for a repair, which may have to leave all files as they are.
     pub(crate) fn take_for_repair(fs: &dyn Fs, directory: &Path) -> Result<Self> {
-        Self::take_unnoted(fs, directory, true)
+        Self::take_unnoted(fs, directory, Taker::Repair)
     }
 
-    fn take_unnoted(fs: &dyn Fs, directory: &Path, repairing: bool) -> Result<Self> {
+    fn take_unnoted(fs: &dyn Fs, directory: &Path, taker: Taker) -> Result<Self> {
         let path = directory.join(LOCK);
         let mut file = fs.lock(&path).at(&path)?;
+        if taker != Taker::Trusting && file.as_deref().is_some_and(File::may_be_held_elsewhere) {
+            return Err(Error::MayBeLocked { path: directory.to_owned() });
+        }
         if file.as_deref().is_some_and(is_linked) {
             // The lock must not exclude processes that open the linked copy.
             if KEEPS_USED_FILES {
@@ -50,7 +70,7 @@ impl Lock {
         file.map(|file| Self { file, is_noted: false }).ok_or_else(|| Error::Locked {
             path: directory.to_owned(),
             pid: fs.lock_holder(&path),
-            repairing,
+            repairing: taker == Taker::Repair,
         })
     }
 }

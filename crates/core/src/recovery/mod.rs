@@ -32,13 +32,13 @@ use crate::format::published::{HeadContents, PublishedPage};
 use crate::fs::{OpenMode, borrowing};
 use crate::log::{End, FrameAddress, Shared, TombstoneSet, hide_removed, restore_deletions};
 use crate::maintenance::thread::Spare;
-use crate::maintenance::{load_key_index, may_have_lost_events, rebuild, remove_unused_files};
+use crate::maintenance::{load_key_index, rebuild, remove_unused_files};
 use crate::progress::{Unobserved, WorkCounter};
 use crate::segment::{HEADER_PAGE, Segment};
 
 pub(crate) use aside::{DAMAGED, bytes_in, new_directory, remove_aside};
 pub(crate) use creation::{LOST_LOG, create, make_directory, refuse_network, survey};
-pub(crate) use leftover::continues_beyond_manifest;
+pub(crate) use leftover::{continues_beyond_manifest, leftovers_of};
 pub(crate) use linked::{is_linked, separate};
 pub(crate) use lock::{LOCK, Lock};
 pub(crate) use names::{NODE, UNFINISHED, find_foreign, refuse_linked_folders};
@@ -161,10 +161,8 @@ pub(crate) fn recover(
     load_tombstones(shared)?;
     load_key_index(shared, &names.runs);
     if is_whole && !shared.is_damaged() {
-        let layout = shared.layout();
-        let found_again = names.segments.iter().filter(|name| may_have_lost_events(name, &layout));
-        leftovers.extend(found_again.map(|name| shared.segments_directory().join(name)));
-        leftover::set_aside(shared, &leftovers)?;
+        leftovers.extend(leftover::found_again(shared, &names.segments));
+        leftover::settle(shared, &leftovers)?;
     }
     if !shared.options.read_only {
         remove_unused_files(shared, &names.runs, &names.segments);

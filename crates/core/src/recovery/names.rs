@@ -14,9 +14,10 @@ pub(crate) const UNFINISHED: &str = "UNFINISHED";
 pub(crate) const NODE: &str = "NODE";
 const SEGMENTS: &str = "segments";
 /// Names that may exist in a directory before a store is made there.
-const OWN: [&str; 17] = [
+const OWN: [&str; 18] = [
     LOCK,
     "LINK",
+    crate::log::RESERVE,
     NODE,
     "WRITER",
     "BUCKET",

@@ -66,6 +66,7 @@ impl Repair {
             Goal::Repair { cut } => plan.make(cut, progress)?,
             Goal::Empty => plan.empty(progress)?,
         }
+        plan.set_leftovers_aside()?;
         Ok(Self(plan))
     }
 

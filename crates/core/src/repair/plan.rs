@@ -22,11 +22,11 @@ use crate::integrity::Integrity;
 use crate::limits::FRAME_MAX_BYTES;
 use crate::options::StoreOptions;
 use crate::positions::Positions;
-use crate::progress::Progress;
+use crate::progress::{Progress, Unobserved};
 use crate::query::VerifyReport;
 use crate::raw::RawStore;
-use crate::recovery::{admit, continues_beyond_manifest};
-use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name};
+use crate::recovery::{admit, continues_beyond_manifest, leftovers_of};
+use crate::segment::{HEADER_PAGE, HeaderPage, Segment, SegmentHeader, file_name, parse_file_name};
 
 /// The maximum number of rounds of verifying and planning. Each round corrects what it can, salvages segments,
 /// or cuts the log.
@@ -129,6 +129,23 @@ impl Plan {
         self.complete_manifest()?;
         self.remove_outdated_head();
         self.correct(progress)
+    }
+
+    /// Plans to move aside the segment files that are no part of the repaired log.
+    pub(super) fn set_leftovers_aside(&mut self) -> Result<()> {
+        for path in leftovers_of(self.open_changed(&Unobserved)?.shared())? {
+            let name = path.file_name().and_then(|name| parse_file_name(name.to_str()?));
+            let (action, segment) = (Action::Remove, name.map_or(0, |(number, _)| number));
+            let file = self.name_of(&path);
+            self.note_damage(
+                segment,
+                format!("{file} is no part of the log, and may have events that it lacks"),
+            );
+            self.steps.push(RepairStep { action, segment, offset: 0, length: 0, file });
+            self.changes.insert(path.with_extension("idx"), Change::Remove);
+            self.changes.insert(path, Change::Remove);
+        }
+        Ok(())
     }
 
     /// Removes a `HEAD` that points into a salvaged segment. It was left by an interrupted repair, and its

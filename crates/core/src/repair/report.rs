@@ -29,7 +29,7 @@ pub enum Action {
     Salvage,
     /// The log is cut off at this offset.
     Cut,
-    /// The file is removed, because it is after the cut.
+    /// The file is removed, because it is after the cut, or no part of the log.
     Remove,
 }
 

@@ -57,7 +57,7 @@ impl StateLog<'_> {
     fn commit_anchor(self, anchor: Anchor) -> Result<()> {
         loop {
             let precondition = Precondition { changes: None, ..self.store.precondition() };
-            match self.store.commit(nothing(), anchor.tombstone(), precondition, &[]) {
+            match self.store.commit(&nothing(), &anchor.tombstone(), precondition, &[]) {
                 Err(Error::Outdated) => {}
                 committed => return committed.map(drop),
             }

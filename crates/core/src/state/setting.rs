@@ -7,6 +7,7 @@ use super::{StateKind, StateLog, StateStatus, StateValue, loss, replacement};
 use crate::change::{Command, FencingToken, OwnedValue, bytes_of};
 use crate::error::{Argument, Error, Result};
 use crate::limits::{FRAME_MAX_BYTES, PAYLOAD_HARD_MAX_BYTES};
+use crate::raw::Purpose;
 
 /// Maximum bytes that a node sets in one call, in addition to the largest value. This keeps the
 /// values within the event count and frame size of one append.
@@ -34,6 +35,17 @@ impl StateValue<'_> {
             actual: bytes as u64,
         })
     }
+}
+
+/// Decides how much of the reserve a write may borrow. Rules, removals and the store's own records come first, because
+/// they are the way to free space.
+fn purpose_of(values: &[StateValue<'_>]) -> Purpose {
+    let is_own = |one: &StateValue<'_>| {
+        one.kind == StateKind::Retention || one.kind == StateKind::Node && !one.is_of_cluster()
+    };
+    let only_removes = values.iter().all(|one| one.value.is_none() || one.is_of_cluster())
+        && values.iter().any(|one| one.value.is_none());
+    if only_removes || values.iter().any(is_own) { Purpose::Removal } else { Purpose::Progress }
 }
 
 impl StateLog<'_> {
@@ -104,7 +116,7 @@ impl StateLog<'_> {
 
     /// Writes values to the state log of this copy.
     pub(crate) fn set_here(self, values: &[StateValue<'_>]) -> Result<()> {
-        self.append(values)?;
+        self.store.with_reserve(purpose_of(values), || self.append(values))?;
         if !values.iter().all(StateValue::is_of_cluster) {
             self.slot.writes.fetch_add(1, Ordering::Release);
         }

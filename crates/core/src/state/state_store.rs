@@ -89,6 +89,7 @@ fn options(outer: &RawStore) -> StoreOptions {
         first_segment_bytes: FIRST_SEGMENT_BYTES,
         segment_max_bytes: SEGMENT_MAX_BYTES,
         isolates_damage: !outer.read_only,
+        is_inner: true,
         network_file_system: outer.network_file_system,
         ..StoreOptions::default()
     }

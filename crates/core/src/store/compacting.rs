@@ -17,6 +17,7 @@ use crate::compact::{
 use crate::error::{Error, KeyFault, Result};
 use crate::fs::{SegmentForm, waited_for_bucket};
 use crate::progress::{OpenProgress, Progress, WorkCounter};
+use crate::raw::Purpose;
 use crate::replication::Node;
 use crate::segment::Segment;
 
@@ -147,12 +148,13 @@ impl Store {
         };
         self.throttled(progress, |watch| {
             let _one_at_a_time = self.compacting.turn(watch)?;
-            let node = self.own_node()?.filter(|_| !dry_run && what != Compaction::Expired);
+            let purges_deleted = !matches!(what, Compaction::Expired | Compaction::State);
+            let node = self.own_node()?.filter(|_| !dry_run && purges_deleted);
             if let (Some(node), Compaction::All | Compaction::Rekey) = (node, what) {
                 node.make_final(deletion_epoch)?;
             }
             let finals = node.map(Node::final_tombstones).transpose()?;
-            let reads_cold = self.has_cold() && what != Compaction::Expired;
+            let reads_cold = self.has_cold() && purges_deleted;
             let loaded = reads_cold.then(|| FinishedRedactions::load(&self.raw));
             let (finals, finished) = (finals.as_ref(), loaded.as_ref());
             let task = Task { what, finals, deletion_epoch, renewed, finished };
@@ -189,7 +191,9 @@ impl Store {
                 if segment.stored_length()?.is_some() {
                     continue;
                 }
-                let compressed = compress(&self.raw, &segment, watch);
+                let compressed = self
+                    .raw
+                    .with_reserve(Purpose::Rewrite, || compress(&self.raw, &segment, watch));
                 if let Err(Error::Corrupt { .. }) = compressed {
                     self.compacting.damaged.lock().push(segment.serial);
                 }

@@ -58,7 +58,7 @@ impl Store {
             if tombstone.positions.is_empty() {
                 return self.append_packed(append).map(|_| deleted);
             }
-            match self.raw.commit(append.clone(), tombstone, precondition, fencing_tokens) {
+            match self.raw.commit(&append, &tombstone, precondition, fencing_tokens) {
                 Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
                 receipt => break (receipt?, deleted),
             }
@@ -136,7 +136,7 @@ impl Store {
             let tombstone =
                 self.raw.with_view(|view| deletion::undo(view, id, finals, &|| Ok(())))?;
             let undone = self.deleted(&tombstone, false, None, &|| Ok(()))?;
-            match self.raw.commit(nothing(), tombstone, precondition, fencing_tokens) {
+            match self.raw.commit(&nothing(), &tombstone, precondition, fencing_tokens) {
                 Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
                 result => return result.map(|_| undone),
             }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::error::Result;
-use crate::fs::DiskFs;
+use crate::error::{AtPath, Result};
+use crate::fs::{DiskFs, Fs};
 use crate::recovery::Lock;
 
 /// Keeps writers out of a directory until it is dropped, or the process ends.
@@ -19,6 +19,8 @@ impl DirectoryLock {
     ///
     /// Fails if somebody has the lock, or its file cannot be written.
     pub fn take(directory: &Path) -> Result<Self> {
-        Ok(Self { _lock: Lock::take(&DiskFs, directory)? })
+        // Through a held directory, a new lock file gets the permissions of a store.
+        let held = DiskFs.hold(directory, &[]).at(directory)?;
+        Ok(Self { _lock: Lock::take(held.as_deref().unwrap_or(&DiskFs), directory)? })
     }
 }

@@ -8,10 +8,10 @@ use super::group::Group;
 use super::queue::Queue;
 use crate::error::{AtPath, Error, Result};
 use crate::format::published::PublishedPage;
-use crate::fs::ALLOCATES_HOLES;
+use crate::fs::{ALLOCATES_HOLES, File};
 use crate::index::{Part, RUN_MAX_BYTES, RUN_MAX_EVENTS};
-use crate::limits::UNSYNCED_MAX_BYTES;
-use crate::log::{End, Shared, SyncTracker};
+use crate::limits::{SEGMENT_MIN_BYTES, UNSYNCED_MAX_BYTES};
+use crate::log::{End, RESERVE, Shared, SyncTracker};
 use crate::maintenance::thread::{Job, MaintenanceThread};
 use crate::options::Durability;
 
@@ -73,6 +73,13 @@ pub(super) struct Appender {
     pub(super) spare_requested: bool,
     /// What the last attempt to get disk space asked for, if it failed.
     pub(super) unmet: Option<SpaceRequest>,
+    /// Whether the current write may use borrowed space, because it helps to free some.
+    pub(super) may_borrow: bool,
+    /// Whether the active segment has space that the reserve does not cover. Only writes that may
+    /// borrow can use it.
+    pub(super) is_borrowed: bool,
+    /// The offset up to which the reserve covers the active segment, where allocating leaves holes.
+    pub(super) covered_end: u64,
     /// Time of the last check that the store's files are still at their location.
     location_checked_ns: u64,
     /// Error of the check, if the files were moved or replaced. Nothing can be written then.
@@ -105,6 +112,9 @@ impl Appender {
             asked_interval: false,
             spare_requested: false,
             unmet: None,
+            may_borrow: false,
+            is_borrowed: false,
+            covered_end: 0,
             location_checked_ns: 0,
             location_error: None,
         }
@@ -117,21 +127,70 @@ impl Appender {
         let Shared { options, fs, directory, .. } = &*self.shared;
         self.writes_zeros =
             options.durability == Durability::Sync && fs.keeps_allocations(directory);
-        if self.end.segment().file()?.allocate(self.size).is_err() {
+        let (segment, taken) = (self.end.segment(), self.taken_bytes());
+        let file = segment.file()?;
+        let allocate = || file.allocate(self.size);
+        if self.shared.allocate_covered((segment.header.number, taken), allocate).is_err() {
+            self.release_unused();
             self.size = self.end.offset();
         }
         Ok(())
     }
 
-    /// Reserves disk space for the active segment up to an offset, on platforms where allocating
-    /// only creates a sparse file.
+    /// The bytes of the active segment that take up disk space.
+    fn taken_bytes(&self) -> u64 {
+        if ALLOCATES_HOLES { self.zeros_end } else { self.size }
+    }
+
+    /// Makes the reserve large enough for an active segment of `bytes`.
+    fn cover(&mut self, bytes: u64) -> Result<()> {
+        let segment = self.end.segment();
+        let covered = self.shared.allocate_covered((segment.header.number, bytes), || Ok(()));
+        self.is_borrowed = covered.is_err() && !self.shared.options.is_inner;
+        if self.may_borrow() { Ok(()) } else { covered.at(&self.shared.directory.join(RESERVE)) }
+    }
+
+    /// The state log's writes are limited by their loans alone.
+    pub(super) fn may_borrow(&self) -> bool {
+        self.may_borrow || self.shared.options.is_inner
+    }
+
+    /// Whether ordinary appends are refused for lack of space.
+    pub(super) fn lacks_space(&self) -> bool {
+        self.is_borrowed || self.unmet.is_some()
+    }
+
+    /// Frees most of the active segment's unused end for other files. Returns whether there was any.
+    pub(super) fn give_up_unused(&mut self) -> bool {
+        let kept = (self.end.offset() + ZEROS_BYTES).next_multiple_of(BLOCK_BYTES);
+        let release = |file: Arc<dyn File>| file.release(kept..self.size).is_ok();
+        let has_freed = kept < self.size
+            && !ALLOCATES_HOLES
+            && self.shared.fs.may_fill()
+            && self.end.segment().file().is_ok_and(release);
+        if has_freed {
+            self.size = kept;
+        }
+        has_freed
+    }
+
+    /// Makes sure that the current write may use the active segment up to an offset. Reserves that
+    /// space on platforms where allocating only creates a sparse file.
     pub(super) fn reserve(&mut self, upto: u64) -> Result<()> {
+        if self.is_borrowed && !self.may_borrow {
+            self.cover(self.taken_bytes())?;
+        }
         if !ALLOCATES_HOLES || upto <= self.zeros_end {
             return Ok(());
         }
-        let segment = self.end.segment();
         let end = (upto + ZEROS_BYTES).next_multiple_of(BLOCK_BYTES).min(self.size);
         self.unmet = Some(SpaceRequest::Reserve(upto));
+        if end > self.covered_end {
+            let covered_end = end.next_multiple_of(SEGMENT_MIN_BYTES);
+            self.cover(covered_end)?;
+            self.covered_end = covered_end;
+        }
+        let segment = self.end.segment();
         segment.file()?.reserve(self.zeros_end.max(self.end.offset())..end).at(&segment.path)?;
         self.unmet = None;
         self.zeros_end = end;
@@ -141,6 +200,10 @@ impl Appender {
     /// Repeats the last request for disk space if it failed, to learn whether it still does.
     pub(super) fn check_space(&mut self) -> Result<()> {
         self.maintenance.check_unwritten_tails()?;
+        self.may_borrow = false;
+        if self.is_borrowed {
+            self.cover(self.taken_bytes())?;
+        }
         match self.unmet {
             Some(SpaceRequest::Reserve(upto)) => self.reserve(upto),
             Some(SpaceRequest::Segment(bound)) => {

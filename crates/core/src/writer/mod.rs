@@ -222,6 +222,16 @@ impl Writer {
         self.with_sequencer(Sequencer::seal)
     }
 
+    /// Frees most of the active segment's unused end for other files. Returns whether there was any.
+    pub(crate) fn give_up_unused(&self) -> bool {
+        self.sequencer.lock().give_up_unused()
+    }
+
+    /// Whether ordinary appends are refused for lack of space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.sequencer.lock().appender.lacks_space()
+    }
+
     /// Runs `step` on the caller's thread while holding the sequencer lock.
     fn with_sequencer<T>(
         &self,
@@ -356,6 +366,9 @@ impl Writer {
     pub(crate) fn finish(&self) {
         self.supervise(|| self.sequencer.lock().finish(&mut self.release.lock()));
         self.supervise(|| self.maintenance.stop());
+        if !self.shared.options.is_inner {
+            self.shared.reserve.close(&self.shared.layout());
+        }
     }
 
     fn work(&self) {

@@ -127,6 +127,7 @@ impl Sequencer {
         tombstone: Option<&Tombstone>,
         release: &mut LazyReleaseLock<'_>,
     ) -> Result<Option<Receipt>> {
+        self.appender.may_borrow = tombstone.is_some();
         loop {
             let start = self.group.savepoint(&self.dictionary);
             match self.with_log(release, |own| own.validate(append, tombstone))? {
@@ -235,6 +236,7 @@ impl Sequencer {
         release: &mut LazyReleaseLock<'_>,
     ) -> Result<Savepoint> {
         let events = || commit.events.iter().map(|one| &one.event);
+        self.appender.may_borrow = true;
         loop {
             self.start_group();
             self.times.continue_from(commit.recorded_us);

@@ -9,12 +9,15 @@ use crate::error::{AtPath, Error, Result};
 use crate::format::frame::{self, FrameHeader, FrameKind, Seal};
 use crate::index::Part;
 use crate::limits::SEGMENT_MIN_BYTES;
-use crate::maintenance::thread::{Job, Spare};
+use crate::maintenance::thread::{Allocation, Job, Spare};
 use crate::segment::{HEADER_PAGE, Segment, SegmentHeader};
 
 /// Each segment is larger than the last by this factor, up to the largest size, so that a small
 /// store stays small.
 const GROWTH: u64 = 8;
+
+/// Size of a segment that is made of borrowed space.
+const BORROWED_BYTES: u64 = 128 << 10;
 
 /// Size of a segment that follows one of `size`.
 pub(crate) fn size_after(size: u64, max: u64) -> u64 {
@@ -46,7 +49,9 @@ impl Appender {
             return Err(error);
         }
         self.check_watermarks().map_err(|error| self.poison(&error, release))?;
-        self.maintenance.check_unwritten_tails()?;
+        if !self.may_borrow {
+            self.maintenance.check_unwritten_tails()?;
+        }
         // The spare is requested again after the next write, whether this succeeds or not.
         self.spare_requested = false;
         let spare = self.take_spare(bound)?;
@@ -57,19 +62,27 @@ impl Appender {
     }
 
     /// Returns the next segment's file, with room for a frame of `bound` bytes. It is smaller than
-    /// usual if the disk has no space for the usual size.
+    /// usual if the disk has no space for the usual size and the reserve that it needs.
     pub(super) fn take_spare(&mut self, bound: u64) -> Result<Spare> {
-        let least = SEGMENT_MIN_BYTES.max(HEADER_PAGE + bound + self.seal_len());
+        let needed = HEADER_PAGE + bound + self.seal_len();
+        let least = SEGMENT_MIN_BYTES.max(needed);
         // If no frame is waiting, the segment may be nearly empty and sealed only for compaction.
         // The next one need not be larger then.
         let is_early = bound == 0 && self.end.offset() < self.size / 2;
         let usual = if is_early { self.size } else { self.next_size() };
-        let mut size = usual.max(least);
+        let (mut size, mut how) = (usual.max(least), Allocation::Covered);
+        let may_borrow = self.may_borrow() && self.shared.fs.may_fill();
         loop {
-            match self.maintenance.take_spare(self.end.segment().header.number + 1, size) {
+            match self.maintenance.take_spare(self.end.segment().header.number + 1, size, how) {
                 Err(Error::DiskFull { .. }) if size > least => size = (size / GROWTH).max(least),
+                Err(Error::DiskFull { .. }) if may_borrow && how == Allocation::Covered => {
+                    (size, how) = (BORROWED_BYTES.max(needed), Allocation::Borrowed);
+                }
                 made => {
                     self.unmet = made.is_err().then_some(SpaceRequest::Segment(bound));
+                    if made.is_ok() && !self.shared.options.is_inner {
+                        self.is_borrowed = how == Allocation::Borrowed;
+                    }
                     return made;
                 }
             }
@@ -156,6 +169,7 @@ impl Appender {
         self.maintenance.wait_for_backlog();
         self.size = spare.size;
         self.zeros_end = HEADER_PAGE;
+        self.covered_end = 0;
         self.spare_requested = false;
         let reached = self.end.reached();
         self.durable.set_started(&reached);

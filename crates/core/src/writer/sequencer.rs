@@ -106,11 +106,13 @@ impl Sequencer {
 
     /// Completes a rotation that was interrupted after the seal was written.
     pub(super) fn complete_rotation(&mut self, release: &mut LazyReleaseLock<'_>) -> Result<()> {
+        self.appender.may_borrow = true;
         self.rotate(0, release)
     }
 
     /// Seals the active segment and starts the next one.
     pub(super) fn seal(&mut self, release: &mut LazyReleaseLock<'_>) -> Result<()> {
+        self.appender.may_borrow = true;
         self.rotate(0, release)?;
         self.start_group();
         Ok(())
@@ -184,6 +186,7 @@ impl Sequencer {
         release: &mut LazyReleaseLock<'_>,
     ) -> Outcome {
         let append = self.admit(bytes)?;
+        self.appender.may_borrow = tombstone.is_some();
         loop {
             match self.with_log(release, |own| own.validate(&append, tombstone))? {
                 Verdict::Accepted(receipt) | Verdict::NothingToWrite(receipt) => {
@@ -240,6 +243,11 @@ impl Sequencer {
         }
         self.appender.check_location();
         self.appender.location_error().cloned().map_or_else(|| self.appender.check_space(), Err)
+    }
+
+    /// See [`Appender::give_up_unused`].
+    pub(super) fn give_up_unused(&mut self) -> bool {
+        self.stage == Stage::Begun && self.appender.give_up_unused()
     }
 
     /// Writes and releases the group, and starts the next one.

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tetralog_core::fs::{DiskFs, Fs, MemoryFs, OpenMode};
 use tetralog_core::{
-    AppendOptions, Backup, BatchEvent, Error, OpenProgress, Progress, ReadSpec, Removal, Result,
-    StateKind, StateValue, Store, StoreOptions, Subject, SubmissionBuilder, Unobserved,
-    used_length,
+    Action, AppendOptions, Backup, BatchEvent, Error, OpenProgress, Progress, ReadSpec, Removal,
+    RepairStep, Result, StateKind, StateValue, Store, StoreOptions, Subject, SubmissionBuilder,
+    Unobserved, used_length,
 };
 
 use crate::common::images::{Files, open, open_reader, repaired, restored, root, snapshot};
@@ -83,7 +83,12 @@ fn a_backup_that_is_killed_leaves_the_one_before_or_the_new_one() {
         let left = files_of(&*fs);
         let reader = all(&open_reader(&left).unwrap()).unwrap();
         let events = if reader.len() == old.len() { &old } else { &new };
-        check(&left, events, &format!("killed after {changes} changes"));
+        // New segments of the interrupted run keep writers out until a repair has moved them aside.
+        let (report, writable) = repaired(&left, false).unwrap();
+        let is_removal = |step: &RepairStep| step.action == Action::Remove;
+        assert!(report.steps.iter().all(is_removal), "{report:?}");
+        assert_eq!(open(&left).is_ok(), report.steps.is_empty());
+        check(&writable, events, &format!("killed after {changes} changes"));
         // The next run goes on from any state.
         back_up(&store, &(fs as _)).unwrap();
         if done {

@@ -507,6 +507,7 @@ fn a_backup_that_is_copied_over_a_compressed_store_is_the_store() {
     assert_eq!(compress_all(&store), 2);
     release(store);
     copy_dir(target.path(), directory.path());
+    repair(directory.path(), REPAIR, &Unobserved).unwrap();
     let store = Store::open(directory.path(), small()).unwrap();
     assert_eq!(all(&store).unwrap(), events);
     assert_eq!(files(&directory.path().join("segments"), ".zst"), Vec::<PathBuf>::new());

@@ -165,10 +165,11 @@ fn a_segment_that_was_renamed_by_hand_is_found_by_its_header() {
         renamed.insert(root().join("segments").join(name), bytes.clone());
         let report = check_repair(&renamed, &events, name);
         assert_eq!((report.steps.len(), report.lost), (1, None), "{name}");
-        // Beside the segment itself, a copy changes nothing.
+        // Beside the segment itself, a copy is moved aside only if it is named like a later one.
         renamed.insert(segment(2), bytes);
         let report = check_repair(&renamed, &events, name);
-        assert_eq!((report.steps.len(), report.lost), (0, None), "{name}");
+        let steps = usize::from(name == "0000000009.seg");
+        assert_eq!((report.steps.len(), report.lost), (steps, None), "{name}");
     }
 }
 

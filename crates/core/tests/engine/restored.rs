@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tetralog_core::fs::{DiskFs, Fs, OpenMode};
 use tetralog_core::{
-    BatchEvent, Durability, StateKind, StateValue, Store, StoreOptions, SystemHost, Unobserved,
-    repair, used_length,
+    Action, BatchEvent, Durability, StateKind, StateValue, Store, StoreOptions, SystemHost,
+    Unobserved, repair, used_length,
 };
 
 use crate::common::images::{
@@ -55,11 +55,19 @@ fn copied_over(backup: &Files, newer: &Files, which: impl Fn(&Path) -> bool) -> 
         .collect()
 }
 
+/// Repairs the files if they have leftovers, which is all that the repair may find.
+fn writable(files: &Files) -> Files {
+    let (report, after) = repaired(files, false).unwrap();
+    assert!(report.steps.iter().all(|step| step.action == Action::Remove), "{report:?}");
+    assert_eq!((report.lost, open(files).is_ok()), (None, report.steps.is_empty()));
+    after
+}
+
 /// The store is whole, has these events, takes others, and every segment that is no part of it is kept.
 fn check_whole(files: &Files, events: &[BatchEvent], newer: &Files, what: &str) {
     let reader = open_reader(files).unwrap();
     assert_eq!(common::all(&reader).unwrap(), events, "{what}, read-only");
-    let (store, fs) = open(files).unwrap();
+    let (store, fs) = open(&writable(files)).unwrap();
     assert!(store.damage().is_empty(), "{what}: {:?}", store.damage());
     assert!(verify(&store).ok, "{what}");
     assert_eq!(common::all(&store).unwrap(), events, "{what}");
@@ -89,8 +97,6 @@ fn a_backup_that_was_copied_over_a_newer_store_opens_whole() {
         let own = &events[..2 * (nth + 1)];
         let mixed = copied_over(backup, newest, |_| true);
         check_whole(&mixed, own, newest, &format!("backup {nth}"));
-        let steps = repaired(&mixed, true).unwrap().0.steps;
-        assert!(steps.is_empty(), "backup {nth}: {steps:?}");
     }
 }
 
@@ -116,17 +122,19 @@ fn a_store_takes_appends_after_a_backup_was_copied_over_it_on_a_disk() {
     for (path, bytes) in &backup {
         DiskFs.open(path, OpenMode::Create).unwrap().write_at(bytes, 0).unwrap();
     }
+    repair(root.path(), common::REPAIR, &Unobserved).unwrap();
     assert_eq!(grow(), count + 4);
 }
 
 #[test]
-fn what_is_left_of_a_newer_state_is_moved_aside() {
+fn what_is_left_of_a_newer_state_stops_writes_until_a_repair_moves_it_aside() {
     let (states, _) = states(&Files::new(), 24);
     let newest = states.last().unwrap();
     let mixed = copied_over(&states[2], newest, |_| true);
-    let (store, fs) = open(&mixed).unwrap();
-    store.close().unwrap();
-    let after = files_of(&*fs);
+    let error = open(&mixed).err().unwrap();
+    assert_eq!(error.code(), "ERR_FORMAT");
+    assert!(error.to_string().contains("Store.repair()"), "{error}");
+    let after = writable(&mixed);
     let left: Vec<u64> =
         (1..=4).filter(|number| !states[2].contains_key(&segment(*number))).collect();
     assert!(left.len() >= 2, "{left:?}");
@@ -160,7 +168,7 @@ fn a_backup_of_which_only_some_files_were_copied_opens_whole_or_says_what_to_do(
             match open(&mixed) {
                 Err(error) => {
                     assert_eq!(error.code(), "ERR_FORMAT", "{what}");
-                    assert!(error.to_string().contains("empty directory"), "{what}: {error}");
+                    assert!(error.to_string().contains("Store.repair()"), "{what}: {error}");
                 }
                 Ok((store, _)) => match common::all(&store) {
                     Ok(read) => {

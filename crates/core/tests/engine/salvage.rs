@@ -481,6 +481,8 @@ fn a_segment_that_is_copied_back_after_its_stubs_were_compacted_is_kept_aside() 
     store.compact(Compaction::All, false, &Unobserved).unwrap();
     let mut files = closed(&store, &fs);
     assert_eq!(files.insert(segment(2), original.clone()), None);
+    assert_eq!(open(&files).err().unwrap().code(), "ERR_FORMAT");
+    let (_, files) = repaired(&files, false).unwrap();
     let (store, fs) = open(&files).unwrap();
     let files = closed(&store, &fs);
     let copies: Vec<_> = files.iter().filter(|(_, bytes)| **bytes == original).collect();

@@ -75,14 +75,14 @@ fn compact(store: &Store) -> Compacted {
     store.compact(Compaction::All, false, &Unobserved).unwrap()
 }
 
-/// Bytes that the files of a store take on the disk.
+/// Bytes that the files of a store take on the disk, without its reserve.
 fn bytes(directory: &Path) -> u64 {
     #[cfg(unix)]
     let size = |file| std::os::unix::fs::MetadataExt::blocks(&metadata(file).unwrap()) * 512;
     // The standard library does not report allocated space on Windows.
     #[cfg(windows)]
     let size = |file| metadata(file).unwrap().len();
-    files(directory, "").into_iter().map(size).sum()
+    files(directory, "").into_iter().filter(|file| !file.ends_with("RESERVE")).map(size).sum()
 }
 
 /// The links that the visible events follow.

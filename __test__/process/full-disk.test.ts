@@ -1,0 +1,187 @@
+// A store frees space on a file system that is really full.
+import { existsSync, linkSync, statfsSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import type { Store } from '../../index.js'
+import { run } from '../helpers/child.js'
+import { tetralog } from '../helpers/command.js'
+import { canMount, fillDisk, smallDisk } from '../helpers/small-disk.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+const MiB = 1 << 20
+const FULL = { code: 'ERR_DISK_FULL', written: false }
+const OLD = { entity: 'old:*' }
+
+/** About 100 kB, of which a tenth stays, so that every segment has to be rewritten. */
+const batch = Array.from({ length: 100 }, (_, nth) => ({
+  entity: nth % 10 === 0 ? `kept:${nth}` : `old:${nth}`,
+  fact: 'measured',
+  payload: 'x'.repeat(1000),
+}))
+
+async function appendBatches(store: Store, count: number): Promise<void> {
+  for (let nth = 0; nth < count; nth++) await store.append(batch)
+}
+
+/** Returns the number of batches that fitted. */
+async function appendUntilFull(store: Store): Promise<number> {
+  for (let count = 0; ; count++) {
+    const error = await store.append(batch).then(
+      () => undefined,
+      (error: unknown) => error,
+    )
+    if (error === undefined) continue
+    expect(error).toMatchObject(FULL)
+    return count
+  }
+}
+
+async function expectRecovered(store: Store, batches: number): Promise<void> {
+  expect(await store.query(OLD).count()).toBe(0)
+  expect(await store.query({ entity: 'kept:*' }).count()).toBe(10 * batches)
+  // The old files are freed in the background.
+  for (let nth = 0; nth < 10; nth++) await vi.waitFor(() => store.append(batch), 10_000)
+  expect(await store.verify()).toMatchObject({ ok: true })
+}
+
+describe.runIf(canMount)('on a full disk', () => {
+  async function fullStore(options = {}) {
+    const disk = await smallDisk(32)
+    const path = join(disk, 'data')
+    const store = await openStore(path, options)
+    const batches = await appendUntilFull(store)
+    fillDisk(disk)
+    expect(statfsSync(disk).bavail).toBe(0)
+    return { disk, path, store, batches }
+  }
+
+  test.each([{}, { segmentMaxBytes: MiB, durability: 'none' }, { shared: true }])(
+    'a deletion and a compaction make room, again and again (%j)',
+    { tags: 'slow' },
+    async (options) => {
+      let { store, batches } = await fullStore(options)
+      for (const _ of [1, 2]) {
+        expect(await store.problems()).toMatchObject([{ code: 'WRITER_FAILING' }])
+        await store.delete(OLD)
+        expect((await store.compact()).events).toBeGreaterThan(0)
+        await expectRecovered(store, batches)
+        expect(await store.problems()).toEqual([])
+        batches += 10 + (await appendUntilFull(store))
+      }
+    },
+  )
+
+  test('a new retention rule makes room by itself', { tags: 'slow' }, async () => {
+    const { store, batches } = await fullStore()
+    await store.retention.set({ name: 'old', match: OLD, maxAgeMs: 1 })
+    await vi.waitFor(async () => expect((await store.stats()).bytes).toBeLessThan(4 * MiB), 20_000)
+    await vi.waitFor(async () => expect(await store.problems()).toEqual([]), 20_000)
+    await store.retention.delete('old')
+    await expectRecovered(store, batches)
+  })
+
+  test('appends and values cannot use up what a deletion needs', { tags: 'slow' }, async () => {
+    const { disk, store, batches } = await fullStore({ segmentMaxBytes: MiB })
+    const value = 'x'.repeat(20_000)
+    const setAll = async () => {
+      for (let nth = 0; nth < 1000; nth++) await store.meta.set(`value ${nth}`, value)
+    }
+    await expect(setAll()).rejects.toMatchObject({ code: FULL.code })
+    for (let nth = 1; nth < 10; nth++) {
+      fillDisk(disk)
+      await store.delete(`old:${nth}`)
+      await expect(store.append(batch)).rejects.toMatchObject(FULL)
+    }
+    await store.delete(OLD)
+    await store.compact()
+    await expectRecovered(store, batches)
+  })
+
+  test('a consumer can be removed after a restart', async () => {
+    const disk = await smallDisk(16)
+    const path = join(disk, 'data')
+    const first = await openStore(path, { segmentMaxBytes: MiB })
+    await first.consumers.create('mailer', OLD, { from: 'start' })
+    await appendBatches(first, 15)
+    await first.close()
+    fillDisk(disk)
+    const store = await openStore(path)
+    await store.consumers.delete('mailer')
+    expect(await store.consumers.list().toArray()).toEqual([])
+  })
+
+  test('the commands make room in the store of a killed service', { tags: 'slow' }, async () => {
+    const disk = await smallDisk(32)
+    const path = join(disk, 'data')
+    const { stdout } = await run(
+      `const store = await Store.open(process.argv[1])
+      let count = 0
+      while (await store.append(${JSON.stringify(batch.map((one) => ({ ...one, payload: 0 })))}
+        .map((one) => ({ ...one, payload: 'x'.repeat(1000) }))).catch(() => false)) count++
+      console.log(String(count))
+      process.kill(process.pid, 'SIGKILL')`,
+      [path],
+    )
+    for (const words of [
+      ['delete', path, '--entity', OLD.entity, '--yes'],
+      ['compact', path],
+    ]) {
+      fillDisk(disk)
+      expect(await tetralog(words)).toMatchObject({ code: 0 })
+    }
+    await expectRecovered(await openStore(path), Number(stdout))
+  })
+
+  test('a store with a bucket makes room', { tags: 'slow' }, async () => {
+    allowWarnings('TETRALOG_BUCKET')
+    const { store, batches } = await fullStore({ bucket: { url: `file:${temporaryFolder()}` } })
+    await store.delete(OLD)
+    await store.compact()
+    await expectRecovered(store, batches)
+  })
+
+  test('a store that is too small for a reserve uses its preallocated space', async () => {
+    const disk = await smallDisk(4)
+    const store = await openStore(join(disk, 'data'))
+    await appendBatches(store, 2)
+    fillDisk(disk)
+    await store.delete(OLD)
+    expect(await store.compact()).toMatchObject({ events: 180 })
+  })
+})
+
+describe.runIf(canMount)('the reserve', () => {
+  async function closedAfter(path: string, batches: number): Promise<string> {
+    const store = await openStore(path)
+    await appendBatches(store, batches)
+    await store.close()
+    return join(path, 'RESERVE')
+  }
+
+  test('does not exist in a small store, and follows the size of a closed one', async () => {
+    const path = await smallDisk(64)
+    expect(existsSync(await closedAfter(path, 8))).toBe(false)
+    const { size } = statSync(await closedAfter(path, 8))
+    expect(size).toBeGreaterThan(2 * MiB)
+    expect(size).toBeLessThanOrEqual(2.5 * MiB)
+  })
+
+  test('is removed on closing if the disk has ample room', async () => {
+    const path = await smallDisk(2048)
+    const store = await openStore(path)
+    await appendBatches(store, 16)
+    expect(statSync(join(path, 'RESERVE')).size).toBe(13 * MiB)
+    await store.close()
+    expect(existsSync(join(path, 'RESERVE'))).toBe(false)
+  })
+
+  test('is not shared with a copy that has hard links', async () => {
+    const disk = await smallDisk(64)
+    const path = join(disk, 'data')
+    const [reserve, other] = [await closedAfter(path, 16), join(disk, 'RESERVE')]
+    linkSync(reserve, other)
+    await closedAfter(path, 1)
+    expect(statSync(reserve).ino).not.toBe(statSync(other).ino)
+  })
+})
