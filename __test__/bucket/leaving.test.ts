@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
+import { uploadsOf } from '../../src/cli/buckets.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { EVENT, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -95,6 +96,15 @@ describe('another prefix', () => {
     expect(await headIn(other)).toBe(0)
     await failsAs('diverged', () => bucket.open({}, folder))
     await other.open({}, folder)
+  })
+
+  test('is named by takeover, and moved to by the flag of serve', async () => {
+    const [{ bucket, folder }, other] = [await backedUp(), new FolderBucket()]
+    const { stdout } = await tetralog(['takeover', folder, '--bucket', other.url, '--table'])
+    expect(stdout).toContain('--bucket-moved-from')
+    const moved = uploadsOf({ bucket: other.url, 'bucket-moved-from': bucket.url })
+    await (await openStore(folder, { bucket: moved })).upload()
+    expect(await headIn(other)).toBe(0)
   })
 
   test('may be taken by a restored directory', async () => {

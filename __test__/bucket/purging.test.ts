@@ -9,7 +9,7 @@ import { nodeOf } from '../cluster/nodes.js'
 import { hasZstd } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 

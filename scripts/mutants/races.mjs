@@ -51,6 +51,32 @@ export const races = [
     edits: [['open/bucket/update.ts', '(await update(directory, options))', 'false']],
   },
   {
+    name: 'store-is-written-without-its-bucket',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [
+      ['open/bucket/refusal.ts', 'record === undefined || skipsBucket', '!record || !bucket'],
+    ],
+  },
+  {
+    name: 'store-leaves-its-prefix-unasked',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [['open/bucket/refusal.ts', 'url === bucket.movedFrom', 'true']],
+  },
+  {
+    name: 'compaction-ends-the-restore-points',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [['features/deletion/compact.ts', "'ifRemoved' : 'never'", "'ifRemoved' : 'ifRemoved'"]],
+  },
+  {
+    name: 'recorded-durability-is-dropped',
+    workload: 'operator',
+    mode: 'embedded',
+    edits: [['bucket/recorded-settings.ts', ' ?? second.isDefaultDurability', '']],
+  },
+  {
     name: 'node-commits-a-lone-append-itself',
     workload: 'commands',
     mode: 'nodes',

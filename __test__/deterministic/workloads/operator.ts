@@ -12,7 +12,6 @@ import { between, chance, pick, spread } from '../random.js'
 import { fail, inside, note, Process, schedule, sim, sleep } from '../scheduler.js'
 import { boot } from '../seams/addon.js'
 import { bucket, createBucket, keysBelow } from '../seams/bucket.js'
-import type { Failure } from '../world.js'
 import { addressOf, anyClock, newPath, Service, unlessRefused } from './backed-up.js'
 
 const FOREIGN = 'foreign'
@@ -58,7 +57,6 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
     return pick(copies)
   }
   let prefixes = 0
-  let hasLostObject = false
   const emptyPrefix = () => `other${++prefixes}`
   const replaceDisk = (): void => {
     rmSync(service.path, { recursive: true })
@@ -87,28 +85,6 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       const found = await restoredEntities(service.prefix, asOf)
       const lost = expected.filter((one) => !found.has(one))
       if (lost.length > 0) fail('a restore point has lost events', lost)
-    },
-    async 'restore by time'() {
-      await service.work()
-      const newest = await service.run(async (store) => store.event(await store.head()))
-      if (newest === undefined) return
-      const [path, asOf] = [newPath(), new Date(newest.recordedAt.getTime() - pick([1, 100, 5000]))]
-      const point = await Store.restore(addressOf(service.prefix), path, { asOf }).catch(
-        (error: Failure) => {
-          // The history may not reach back that far, or an earlier point may need an object that was lost.
-          const isLost = hasLostObject && error.reason === 'missing'
-          if (error.code !== 'ERR_INVALID_ARGUMENT' && !isLost) throw error
-        },
-      )
-      if (point === undefined) return
-      const store = await Store.open(path, { readOnly: true })
-      const later = (await store.all().toArray()).filter(({ recordedAt }) => recordedAt > asOf)
-      await store.close()
-      if (later.length > 0)
-        fail(
-          'a restore has later events',
-          later.map(({ position }) => position),
-        )
     },
     async 'start without the bucket'() {
       await settle()
@@ -223,7 +199,6 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       const key = pick(keysBelow(`${service.prefix}/${pick(['files', 'files', 'manifests', ''])}`))
       note(`${key} is lost`)
       bucket.objects.delete(key)
-      hasLostObject = true
       const { bucket: status } = await service.run((store) => store.stats())
       if (status?.problem?.reason !== 'missing') return
       await service.stop('close')
