@@ -1,4 +1,5 @@
 // The console in Chromium, behind a proxy that puts it under a path.
+
 import { randomUUID } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,6 +12,7 @@ import { keys, secretOf } from '../helpers/encryption.js'
 import { SIGNING, verifier } from '../helpers/keys.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { counting, memoryDatabase } from '../sql/databases.js'
 import { hasChromium } from './browser.js'
 import {
   browser,
@@ -527,6 +529,25 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await open(`event?position=${parked[500]?.position}`)
     await sees(page, 'This one is not among the first 500')
     expect([...queries]).toEqual(['?limit=50', '?limit=500'])
+  })
+
+  test('an admin confirms a deletion that costs a table its expired events', {
+    tags: 'slow',
+  }, async () => {
+    const { store, page, open, token } = await visit()
+    const table = await counting(store, memoryDatabase())
+    await table.upTo(await store.append([0, 1].map(() => ({ entity: 'a', fact: 'placed' }))))
+    await table.close()
+    await store.retention.set({ name: 'newest', match: {}, maxCount: 1 })
+    await open('event?position=1')
+    await link(page, 'Sign in').click()
+    await page.locator('#token').fill(token)
+    await page.keyboard.press('Enter')
+    await button(page, 'Delete').click()
+    await button(page, 'Delete the event').click()
+    await sees(page, table.consumer)
+    await button(page, 'Lose them').click()
+    await expect.poll(() => store.exists('a'), POLLING).toBe(false)
   })
 
   test('an admin redacts and deletes one event, and undoes that', { tags: 'slow' }, async () => {

@@ -237,6 +237,20 @@ test('replay() corrects an entity, also on a standby, and rejects with the error
   await expect(table.replay('a')).rejects.toMatchObject({ code: 'ERR_CLOSED' })
 })
 
+test('a rule spares what a stopped projection has yet to apply or replay', async () => {
+  const { store, table, start, names } = await filled()
+  await table.close()
+  await store.append([named('c', 'c1'), named('c', 'c2'), named('b', 'b2'), named('b', 'b3')])
+  await store.redact({ tags: { any: ['t'] } }, { members: ['name'] })
+  await store.retention.set({ name: 'newest', match: { fact: 'named' }, maxCount: 1 })
+  expect(await store.query({ fact: 'named' }).count()).toBe(7)
+  const again = await start()
+  await again.upTo()
+  expect(names()).toBe('a1,b1,-,c1,c2,b2,b3')
+  await expire(store, again.consumer)
+  expect(await store.query({ fact: 'named' }).count()).toBe(3)
+})
+
 describe('after events have expired', () => {
   async function expired(options = {}) {
     const all = await filled(options)

@@ -15,6 +15,7 @@ const OWNERS = 'features/consumers/ownership/owners.ts'
 const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
 const REGISTRY = 'features/folds/projection-registry.ts'
 const DECISION_APPEND = 'features/folds/commands/decision-append.ts'
+const REPLAYS = 'features/external-projections/replays.ts'
 const STATE = 'features/consumers/state/state.ts'
 const SUBMISSIONS = 'log/append/submissions.ts'
 
@@ -225,6 +226,18 @@ export const races = [
     workload: 'tables',
     mode: 'embedded',
     edits: [['sql/interceptor.ts', 'intercepted(this, connection)', 'connection']],
+  },
+  {
+    name: 'table-ignores-a-deletion',
+    workload: 'tables',
+    mode: 'embedded',
+    edits: [[REPLAYS, '...deleted.entities, ', '']],
+  },
+  {
+    name: 'table-ignores-an-erasure',
+    workload: 'tables',
+    mode: 'embedded',
+    edits: [[REPLAYS, ', ...erased.entities]', ']']],
   },
   {
     name: 'command-follows-a-rival',
