@@ -133,6 +133,21 @@ describe.runIf(canMount)('on a full disk', () => {
     await expectRecovered(await openStore(path), Number(stdout))
   })
 
+  test('small events, whose indexes are large, leave room to compact', {
+    tags: 'slow',
+  }, async () => {
+    const disk = await smallDisk(64)
+    const store = await openStore(join(disk, 'data'))
+    let count = 0
+    const next = () => ({ entity: count++ % 2 ? `old:${count % 100}` : `kept:${count}`, fact: 'f' })
+    const append = () => store.append(Array.from({ length: 2000 }, next))
+    while (await append().catch(() => false));
+    fillDisk(disk)
+    const { events } = await store.delete(OLD)
+    expect(await store.compact()).toMatchObject({ events })
+    await vi.waitFor(append, 10_000)
+  })
+
   test('a store with a bucket makes room', { tags: 'slow' }, async () => {
     allowWarnings('TETRALOG_BUCKET')
     const { store, batches } = await fullStore({ bucket: { url: `file:${temporaryFolder()}` } })
