@@ -33,7 +33,7 @@ const TABLE: Record<Permission, string> = {
     readEncryptedRanges readUnpurged readSetAside journalUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    bindVault declarePersonal encryptDropped addEncryptedRanges`,
+    bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
 }

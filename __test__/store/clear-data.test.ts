@@ -1,10 +1,11 @@
 // A store with personal data keeps in the clear only what it was told to.
-import { rmSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import * as z from 'zod'
 import type { Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
+import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, memoryVault, releases } from '../helpers/encryption.js'
 import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -185,6 +186,21 @@ describe('a store that has lost its state log', () => {
     const store = await open()
     await store.append(eventOf('paid'))
     await expect(store.append(eventOf('moved'))).rejects.toThrow(UNDECLARED)
+  })
+
+  test('refuses plaintext too if damage has hit only the declaration', async () => {
+    const path = temporaryFolder()
+    const encryption = { keys, vault: await memoryVault(), personal: PERSONAL }
+    const store = await openStore(path, { encryption } as never)
+    await store.append(eventOf('registered'))
+    await store.meta.set('later', 1)
+    await store.close()
+    const file = join(path, filesWith(path, '"versions"')[0] as string)
+    const bytes = readFileSync(file)
+    const at = bytes.indexOf('"versions"')
+    writeFileSync(file, bytes.fill(0, at, at + 32))
+    const keyless = await openStore(path)
+    await expect(keyless.append(eventOf('registered'))).rejects.toMatchObject(LOST)
   })
 
   test('accepts an empty declaration', async () => {

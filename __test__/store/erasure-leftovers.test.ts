@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, registered, releases } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
@@ -47,6 +48,18 @@ describe('a subject that never had a key', () => {
     await store.compact()
     expect(await store.erase('ada')).toEqual(erasure(0))
   })
+})
+
+test('replaced values leave the state log, and deletions can still be undone', async () => {
+  const { store, path } = await storeWithAda()
+  await store.append({ entity: 'other', fact: 'noted' })
+  const { id } = await store.delete('other')
+  await store.meta.set('newest', ADDRESS)
+  await store.meta.set('newest', 'nobody')
+  expect(filesWith(path, ADDRESS)).not.toEqual([])
+  expect(await store.erase('ada')).toMatchObject({ keys: 1 })
+  expect(filesWith(path, ADDRESS)).toEqual([])
+  expect(await store.undelete(id as string)).toMatchObject({ events: 1 })
 })
 
 test('the error message of a caller without keys is not saved if it may get personal facts', async () => {

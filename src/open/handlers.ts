@@ -175,6 +175,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     declaration.ranges.add(found),
   ),
 
+  handle(leftovers.PURGE_VALUES, leftovers.purgeValuesHere),
   handle(leftovers.READ_SET_ASIDE, leftovers.setAsideHere),
   handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
   handle(copies.NOTE_BUCKET_DEADLINE, copies.noteDeadlineHere),

@@ -13,7 +13,7 @@ import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
 import { tablesWithSubjects } from '../external-projections/outdated.js'
 import { JOURNAL_UNTIL, NOTE_BUCKET_DEADLINE } from './expiring-copies.js'
 import type { VaultGate } from './gate.js'
-import { READ_SET_ASIDE } from './leftovers.js'
+import { PURGE_VALUES, READ_SET_ASIDE } from './leftovers.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
 
 /** How many findings a message names. */
@@ -68,6 +68,11 @@ export async function proveErasure(
       const message = `The tables of SQL projections may still have the data: ${listOf(names)}. Do what problems() says for each, wait for its upTo(), and call erase() again.`
       if (names.length > 0) reasons.add('tables', message)
     })
+  // This comes after the checks of the live values, so that none is replaced unseen between the two.
+  if (mayWrite && !store.isLimited)
+    await reasons.check('the replaced values in the state log', () =>
+      store.writer.call(PURGE_VALUES, undefined),
+    )
   await addSetAside(reasons, store, 'store', hadPlaintext(store))
   await addSetAside(reasons, gate.store, 'vault', true)
   const purgedAt = [...search.purgedPlaintext].reduce(

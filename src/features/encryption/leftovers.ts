@@ -6,6 +6,21 @@ import { join } from 'node:path'
 import { fromSystem } from '../../base/errors.js'
 import type { WriterContext } from '../../log/context.js'
 import type { CallDeclaration } from '../../log/writer.js'
+import { compactFiles } from '../deletion/compact-files.js'
+
+/** Rewrites the state log without its replaced and removed values, unless it has none. */
+export const PURGE_VALUES: CallDeclaration<undefined, void> = {
+  name: 'purgeValues',
+  action: 'erase()',
+  right: 'append',
+  lasts: 'long',
+  writes: 'checkpoint',
+}
+
+export async function purgeValuesHere({ session, state }: WriterContext): Promise<void> {
+  await state.settled()
+  await compactFiles(session, 'state', 0)
+}
 
 const SET_ASIDE = ['damaged', 'torn'] as const
 export type SetAsideFolder = (typeof SET_ASIDE)[number]
