@@ -198,6 +198,28 @@ test('tables from before there were marks are not emptied for an earlier deletio
   await expect.poll(() => problemsOf(store)).toMatchObject(OUTDATED('revision'))
 })
 
+test('nor are they when their first replay fails half way', async () => {
+  const { store } = await encryptingStore()
+  const { start, calls, database } = namesIn(store)
+  const old = await start()
+  const secrets = Array.from({ length: 70 }, (_, nth) => secretOf('x', { name: 'x' }, `e${nth}`))
+  await old.upTo(await store.append([named('a', 'a1'), ...secrets]))
+  await old.close()
+  await store.consumers.delete(old.consumer)
+  await store.delete('a')
+  await store.erase('x')
+  database.exec('UPDATE tetralog_projections SET id = substr(id, 1, 12)')
+  let removals = 0
+  function remove(sql: Sql, entity: string): void {
+    if (++removals === 66) throw new Error('planned')
+    sql.run('DELETE FROM names WHERE entity = ?', [entity])
+  }
+  await (await start({ remove, onRetry() {} })).upTo()
+  expect([calls, removals]).toEqual([['reset'], 66 + 70])
+  expect(database.all("SELECT name FROM names WHERE name <> '-'")).toEqual([{ name: 'a1' }])
+  expect(await problemsOf(store)).toMatchObject(OUTDATED('revision'))
+})
+
 test("remove: 'rebuild' rebuilds the tables, but only for their own events", async () => {
   const { store, table, names, calls } = await filled({ remove: 'rebuild' })
   await store.delete('other')

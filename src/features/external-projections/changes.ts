@@ -40,7 +40,8 @@ export async function readChanges(context: WriterContext, tables: TablesAt): Pro
   if (since.at > addon.deletionEpoch || position > addon.newest()) await newestPosition(session)
   const markAt = (epoch: number) => markOf(epoch, addon.epochHash(epoch) ?? '')
   const deletions = markAt(addon.deletionEpoch)
-  const isDiverged = since.at > deletions.at || markAt(since.at).digest !== since.digest
+  const isDiverged =
+    since.at > deletions.at || (since.at > 0 && markAt(since.at).digest !== since.digest)
   const none = { deletions, isDiverged, hasUnnamed: false, entities: [], accepted: [] }
   const isChangedSince = (epoch: number) =>
     mayHaveChanged(session, filters, { asOf: position }, epoch)

@@ -38,6 +38,9 @@ export const markOf = (at: number, identity: string | number): Mark => ({
 export const NO_DELETIONS: Mark = markOf(0, 0)
 export const NO_ERASURES: Mark = markOf(-1, '')
 
+/** Whether an earlier release has built the tables, and they have not been compared with the deletions since. */
+export const isFromBeforeMarks = ({ deletions }: Marks): boolean => deletions.digest === NO_DIGEST
+
 export function encodeMarks({ deletions, erasures, stale, turn }: Marks): string {
   const digests = deletions.digest + (erasures?.digest ?? NO_DIGEST)
   const flags = (turn % TURNS).toString(36).padStart(2, '0') + STALENESS.indexOf(stale)
@@ -49,7 +52,12 @@ export function decodeMarks(text: string): Marks {
   const [, epoch, position = '', ofEpoch = '', ofErasure = '', turn = '', stale] =
     ENCODED.exec(text) ?? []
   if (epoch === undefined)
-    return { deletions: NO_DELETIONS, erasures: NO_ERASURES, stale: undefined, turn: 0 }
+    return {
+      deletions: { at: 0, digest: NO_DIGEST },
+      erasures: NO_ERASURES,
+      stale: undefined,
+      turn: 0,
+    }
   return {
     deletions: { at: Number.parseInt(epoch, 36), digest: ofEpoch },
     erasures:

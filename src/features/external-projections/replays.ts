@@ -15,7 +15,7 @@ import { NOTE_PARTIAL, READ_CHANGES, type TableChanges } from './calls.js'
 import { entitiesOfSubjects } from './changes.js'
 import { Erasures } from './erasures.js'
 import { entityExpired } from './errors.js'
-import { type Marks, NO_ERASURES } from './marks.js'
+import { isFromBeforeMarks, type Marks, NO_DELETIONS, NO_ERASURES } from './marks.js'
 import type { ProjectionDefinition } from './options.js'
 import { ofEntities, type TablesStatus } from './records.js'
 import type { Tables } from './tables.js'
@@ -146,7 +146,13 @@ export class Replays {
     const { session, writer } = this.#context
     const { deletions } = this.#tables.marks
     if (deletions.at === 0 && session.isAtEpoch(0))
-      return { deletions, isDiverged: false, hasUnnamed: false, entities: [], accepted: [] }
+      return {
+        deletions: NO_DELETIONS,
+        isDiverged: false,
+        hasUnnamed: false,
+        entities: [],
+        accepted: [],
+      }
     const { filters } = this.#definition
     const changes = await writer.call(READ_CHANGES, { name, filters, position, deletions })
     if (session.native.deletionEpoch < changes.deletions.at) await newestPosition(session)
@@ -173,7 +179,7 @@ export class Replays {
     const { name, remove, filters, partial } = this.#definition
     const isWanted = remove === 'rebuild'
     // An upgrade must not empty tables because of deletions that their program may have handled by itself.
-    if (remove === 'never' || (!isWanted && this.#tables.state.marks === '')) return false
+    if (remove === 'never' || (!isWanted && isFromBeforeMarks(this.#tables.marks))) return false
     const mayLack = isWanted && partial
     if (!mayLack && (await countMissed(this.#context.session, filters, {})) > 0) return false
     await this.#tables.rebuild()
