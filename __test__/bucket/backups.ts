@@ -54,7 +54,7 @@ export class FolderBucket {
   async restored(options?: RestoreOptions, opening?: StoreOptions): Promise<Store> {
     const folder = temporaryFolder()
     await Store.restore({ url: this.url }, folder, options)
-    return openStore(folder, opening)
+    return openStore(folder, { bucket: false, ...opening })
   }
 
   keys(prefix = ''): string[] {

@@ -113,7 +113,8 @@ test.each([-600_000, 600_000])(
       expect(outcome).toMatchObject(
         aheadMs < 0 ? { value: { position: 0 } } : { reason: { code: 'ERR_INVALID_ARGUMENT' } },
       )
-    if (aheadMs < 0) expect(await (await openStore(folder)).all().count()).toBe(1)
+    if (aheadMs < 0)
+      expect(await (await openStore(folder, { readOnly: true })).all().count()).toBe(1)
   },
 )
 

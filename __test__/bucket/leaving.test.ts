@@ -3,7 +3,7 @@ import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type BucketOptions, generateKey, Store } from '../../index.js'
 import { uploadsOf } from '../../src/cli/buckets.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { EVENT, nodeOf } from '../cluster/nodes.js'
@@ -52,6 +52,20 @@ describe('without the bucket', () => {
     await failsAs('unconfigured', () => Store.open(copy))
     rmSync(join(copy, 'BUCKET'))
     await openStore(copy)
+  })
+
+  test("a restored directory is listed, and is refused if it had the durability 'bucket'", async () => {
+    const { bucket, folder } = await backedUp()
+    const [copy, durable, other] = [temporaryFolder(), temporaryFolder(), new FolderBucket()]
+    await Store.restore(bucket.quiet, copy)
+    expect(await (await openStore(copy)).problems()).toEqual([
+      { code: 'BUCKET_UNUSED', message: expect.stringContaining(bucket.url) },
+    ])
+    await (await bucket.open({ durability: 'bucket' }, folder)).close()
+    await Store.restore(bucket.quiet, durable)
+    await failsAs('unconfigured', () => Store.open(durable))
+    await (await openStore(durable, { bucket: other.quiet })).append(EVENT)
+    expect(await headIn(other)).toBe(1)
   })
 
   test('a command works beside the writer, and otherwise needs a flag', async () => {
@@ -105,6 +119,23 @@ describe('another prefix', () => {
     const moved = uploadsOf({ bucket: other.url, 'bucket-moved-from': bucket.url })
     await (await openStore(folder, { bucket: moved })).upload()
     expect(await headIn(other)).toBe(0)
+  })
+
+  test("keeps an erasure incomplete while the vault's options name the former one", async () => {
+    const [first, second] = [new FolderBucket(), new FolderBucket()]
+    const [ofVault, ofStore, keys] = [temporaryFolder(), temporaryFolder(), generateKey()]
+    const run = async <T>(bucket: BucketOptions, work: (store: Store) => Promise<T>) => {
+      await using vault = await openStore(ofVault, { bucket })
+      const encryption = { keys, vault, personal: { joined: { subject: 'entity' } } }
+      await using store = await openStore(ofStore, { encryption })
+      return await work(store)
+    }
+    await run(first.quiet, (store) => store.append({ entity: 'ada', fact: 'joined', payload: {} }))
+    expect(await run(second.after(first), (store) => store.erase('ada'))).toMatchObject({
+      complete: false,
+      reasons: [{ code: 'bucket', message: expect.stringContaining('movedFrom') }],
+    })
+    expect(await run(second.quiet, (store) => store.erase('ada'))).toMatchObject({ complete: true })
   })
 
   test('may be taken by a restored directory', async () => {

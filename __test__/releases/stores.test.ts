@@ -2,6 +2,7 @@
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { Store } from '../../index.js'
+import { FolderBucket } from '../bucket/backups.js'
 import { coldFiles, compressedFiles } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -119,6 +120,16 @@ describe.each(releasesWith('buckets'))('of %s', (release) => {
       reason: 'unconfigured',
     })
     await fixture.expectReadings(await openStore(fixture.path('store'), { bucket: false }))
+  })
+
+  test('a bucket is copied by time only if its points have the times of their events', async () => {
+    const [fixture, target] = [new Fixture(release, 'bucket'), new FolderBucket().quiet]
+    const asOf = new Date(8e15)
+    const { position } = await Store.restore(bucketOf(fixture), temporaryFolder(), { asOf })
+    const copy = (asOf: Date | number) => Store.restore(bucketOf(fixture), target, { asOf })
+    const isEarlier = /^0\.[1-4]\./.test(release)
+    if (isEarlier) await expect(copy(asOf)).rejects.toThrow(/pass the position/)
+    expect(await copy(isEarlier ? position : asOf)).toMatchObject({ position })
   })
 
   test('compressed segments are read and purged', async () => {

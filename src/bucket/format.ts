@@ -117,6 +117,8 @@ export interface DeferredPurge {
 }
 
 export interface Manifest {
+  /** Set in a manifest that was read. */
+  readonly format?: number
   readonly point: Point
   /** The number of the first increment after this manifest. */
   readonly next: number

@@ -27,6 +27,8 @@ export interface OutstandingPurge {
 export interface BucketBackup {
   /** Whether the store's `durability` is 'bucket', by its options or its recorded settings. */
   readonly isDefaultDurability: boolean
+  /** The prefix that the option `movedFrom` names, which no purge reaches. */
+  readonly formerUrl: string | undefined
   outstandingPurge(): Promise<OutstandingPurge | undefined>
   stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */

@@ -11,8 +11,8 @@ import { withReserve } from '../base/reserve.js'
 
 export const BUCKET_FILE = 'BUCKET'
 /**
- * Marks a directory that `Store.restore()` has created. The directory has no bucket yet, but may continue to upload to
- * the bucket that it was restored from.
+ * Marks a directory that `Store.restore()` has created, and holds the URL of its source. The directory may continue to
+ * upload there, or to an empty prefix.
  */
 export const RESTORED_FILE = 'RESTORED'
 
@@ -78,6 +78,12 @@ export async function readBucketRecord(directory: string): Promise<BucketRecord 
   }
   // The file is damaged. It still shows that the store has a bucket, but nobody is known to have asked for a purge.
   return { url: '', purge: false }
+}
+
+/** Returns the URL from which a directory was restored. Earlier releases did not record it. */
+export async function restoredFrom(directory: string): Promise<string | undefined> {
+  const url = await readFileAtMost(join(directory, RESTORED_FILE), SMALL_FILE_BYTES).catch(() => '')
+  return String(url) || undefined
 }
 
 export async function writeBucketRecord(directory: string, record: BucketRecord): Promise<void> {

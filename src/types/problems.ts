@@ -8,7 +8,7 @@
  * - `WRITER_UNREACHABLE`: the server, or the process that writes the shared directory, does not answer.
  * - `FILES_EXPOSED`: every user of the machine can read the store's files.
  * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
- * - `BUCKET_UNUSED`: the store has a continuous backup, but its writer was opened with `bucket: false`.
+ * - `BUCKET_UNUSED`: the store has a continuous backup, or was restored from one, but its writer has no bucket.
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
  * - `VAULT_FAILING`: the vault has one of these problems, or is not the store's.

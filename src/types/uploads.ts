@@ -37,7 +37,8 @@ export interface BucketOptions extends BucketAddress {
   readonly historyMs?: number | undefined
   /**
    * The URL to which the store has uploaded so far, as the refusal of another `url` shows it. It allows the backup to
-   * move from there to `url`, and has no effect afterwards.
+   * move from there to `url`. No purge reaches the former prefix, so keep this option until you have deleted it: meanwhile
+   * `erase()` reports that the data may still be there.
    */
   readonly movedFrom?: string | undefined
   /**

@@ -93,6 +93,8 @@ export interface Unpurged extends CopyTimes {
   /** Whether the last compaction could not remove some old files. */
   readonly hasFilesLeft: boolean
   readonly bucket: OutstandingPurge['bucket'] | undefined
+  /** Whether the writer's options still name a prefix that the backup has left, and that no purge reaches. */
+  readonly hasFormerBucket: boolean
 }
 
 export const READ_UNPURGED: CallDeclaration<undefined, Unpurged> = {

@@ -184,5 +184,6 @@ export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> 
   const hasFilesLeft = (filesLeft.get(context.session.addon) ?? 0) > 0
   const { bucket, bucketUntil } = (await outstandingPurge(context)) ?? {}
   const journalUntil = await context.cluster?.deletedDataUntil()
-  return { hasFilesLeft, bucket, bucketUntil, journalUntil }
+  const hasFormerBucket = context.bucket?.formerUrl !== undefined
+  return { hasFilesLeft, hasFormerBucket, bucket, bucketUntil, journalUntil }
 }

@@ -45,7 +45,11 @@ export async function proveErasure(
     unpurgedIn(gate.store, 'vault', reasons),
   ])
   const isSearched = await reasons.check('whether events of its subjects are readable', () =>
-    search.run(ofStore === undefined || (ofStore.bucket ?? ofStore.journalUntil) !== undefined),
+    search.run(
+      ofStore === undefined ||
+        ofStore.hasFormerBucket ||
+        (ofStore.bucket ?? ofStore.journalUntil) !== undefined,
+    ),
   )
   if (isSearched) addFindings(reasons, store, search)
   addUnpurged(reasons, search, ofStore, ofVault)
@@ -284,12 +288,21 @@ function addUnpurged(
         'bucket',
         `The ${name} was compacted without its bucket, which still has the purged data. Open it with the option bucket.`,
       )
+  for (const [name, hasData] of [
+    ['store', ofStore?.hasFormerBucket && search.purgedPlaintext.size > 0],
+    ['vault', ofVault?.hasFormerBucket],
+  ] as const)
+    if (hasData)
+      reasons.add(
+        'bucket',
+        `No purge reaches the prefix that the ${name}'s backup has left. Delete that prefix, and then remove movedFrom, or --bucket-moved-from.`,
+      )
   // Only the store needs this check. The vault's compaction has waited for the purge in its bucket, which is never
   // deferred.
   if (ofStore?.bucket === 'pending')
     reasons.add(
       'bucket',
-      "The store's bucket still has data that a compaction has purged. Call compact(), which waits for the bucket.",
+      "The store's bucket still has data that a compaction has purged. Call compact({ purgeBucket: true }), which waits for the bucket.",
     )
 }
 

@@ -2,7 +2,7 @@
 
 import { messageOf } from '../../base/describe.js'
 import { fromNative } from '../../base/errors.js'
-import { readBucketRecord } from '../../log/bucket-record.js'
+import { readBucketRecord, restoredFrom } from '../../log/bucket-record.js'
 import type { WriterReport } from '../../log/calls.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
 import type { Problem } from '../../types/index.js'
@@ -77,7 +77,11 @@ async function diskProblemOf({ addon }: WriterContext): Promise<Problem[]> {
 async function unusedBucketOf({ bucket, directory }: WriterContext): Promise<Problem[]> {
   if (bucket !== undefined || directory === undefined) return []
   const record = await readBucketRecord(directory).catch(() => undefined)
-  if (record === undefined) return []
+  if (record === undefined) {
+    const source = await restoredFrom(directory)
+    const message = `The store was restored from ${source}, and has no bucket now, so nothing is uploaded. Give it that bucket or an empty prefix, or delete its file RESTORED if no backup is wanted.`
+    return source === undefined ? [] : [{ code: 'BUCKET_UNUSED', message }]
+  }
   const message = `Nothing is uploaded to ${record.url}, because the process that writes the store was opened with bucket: false, or --no-bucket. Give it the bucket, or delete the store's file BUCKET if the backup is no longer wanted.`
   return [{ code: 'BUCKET_UNUSED', message }]
 }

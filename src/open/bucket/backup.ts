@@ -75,6 +75,7 @@ function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
 }
 
 class ThreadBackup implements BucketBackup {
+  formerUrl: string | undefined
   readonly #context: EmbeddedContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
@@ -95,7 +96,7 @@ class ThreadBackup implements BucketBackup {
 
   static async start(
     context: EmbeddedContext,
-    { location, vaultChannel, intervalMs, movedFrom: _, ...given }: BucketSettings,
+    { location, vaultChannel, intervalMs, movedFrom, ...given }: BucketSettings,
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
     const directory = context.directory as string
@@ -121,6 +122,7 @@ class ThreadBackup implements BucketBackup {
       recordedSettings,
     }
     const backup = new ThreadBackup(context, location, start, recordFor(url, found))
+    if (movedFrom !== url) backup.formerUrl = movedFrom
     const worker = backup.#worker
     // A crash of the thread counts as an outage of the bucket. The supervisor reports it, and starts a new thread.
     const started = worker.link

@@ -26,7 +26,7 @@ export function bucketRefusal(
   if (isModuleLabel(url) && isModuleLabel(label)) return undefined
   const move = bucket.isCommand
     ? 'If the backup has moved, start the service with the new URL first.'
-    : `To move the backup, add movedFrom: '${url}' to the option bucket, or --bucket-moved-from '${url}'.`
+    : `To move the backup, add movedFrom: '${url}' to the option bucket, or --bucket-moved-from '${url}'. Keep that until you have deleted the former prefix, which no purge or erasure reaches.`
   return bucketError(
     'diverged',
     `The store in ${directory} uploads to ${url}, not to ${label}. Correct the URL. ${move}`,

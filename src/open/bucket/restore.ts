@@ -75,10 +75,20 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
       if (upTo && 'time' in upTo) lastAllowed = await positionAt(copy.session, new Date(upTo.time))
     }
     const stage = await newStage(directory)
-    const { point } = await job.download(stage, { asOf: upTo, keepsCold: false }, integrity, check)
+    const { point, settings: recorded } = await job.download(
+      stage,
+      { asOf: upTo, keepsCold: false },
+      integrity,
+      check,
+    )
     // The points of earlier releases are dated by one clock only, so the events themselves have the last word.
     if (point.log.events - 1 > lastAllowed) return fill(job, { position: lastAllowed })
-    await writeFile(join(stage, RESTORED_FILE), '', { flush: true })
+    await writeFile(join(stage, RESTORED_FILE), location.label, { flush: true })
+    // This store has promised that its writes reach a bucket. A pending record requires one, but allows any prefix.
+    if (recorded?.isDefaultDurability) {
+      const record = { url: location.label, isPending: true, purge: false } as const
+      await writeBucketRecord(directory, { ...record, ...laterSettings({}, recorded, false) })
+    }
     await install(stage, directory)
     return point
   }

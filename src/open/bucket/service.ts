@@ -1,7 +1,7 @@
 // The calls that a bucket's thread serves for its parent: uploading an open store, reading its cold segments, and
 // restoring a store.
 
-import { bucketError, closed, isBucketConflict } from '../../base/errors.js'
+import { bucketError, closed, invalidArgument, isBucketConflict } from '../../base/errors.js'
 import { Link, type LinkPort } from '../../base/loop/link.js'
 import { now, wait } from '../../base/platform.js'
 import { isFirstWarningOf } from '../../base/warnings.js'
@@ -266,7 +266,15 @@ export class BucketService {
     readonly asOf: AsOf
   }): Promise<RestoredPoint> {
     const target = await openBucket(to)
-    return this.#restore(asOf, (plan) => copyTo(target, plan, asOf !== undefined))
+    return this.#restore(asOf, (plan) => {
+      // Format 1 dates its points by one clock only, and the events' own times can be checked only in a directory.
+      if (asOf !== undefined && 'time' in asOf && plan.manifest.format === 1)
+        throw invalidArgument(
+          'options.asOf',
+          'is a time whose restore point is from before 0.5.0, and may have later events: restore it to a directory, and pass the position that this reports',
+        )
+      return copyTo(target, plan, asOf !== undefined)
+    })
   }
 
   /** Verifies the objects of all cold segments but the named ones. */
