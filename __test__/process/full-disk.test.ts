@@ -3,6 +3,7 @@ import { existsSync, linkSync, statfsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { MemoryJournal } from '../cluster/memory-journal.js'
 import { run } from '../helpers/child.js'
 import { tetralog } from '../helpers/command.js'
 import { canMount, fillDisk, smallDisk } from '../helpers/small-disk.js'
@@ -98,17 +99,31 @@ describe.runIf(canMount)('on a full disk', () => {
     await expectRecovered(store, batches)
   })
 
-  test('a consumer can be removed after a restart', async () => {
+  test('removing the consumer that holds a rule back makes room, after a restart', {
+    tags: 'slow',
+  }, async () => {
     const disk = await smallDisk(16)
     const path = join(disk, 'data')
-    const first = await openStore(path, { segmentMaxBytes: MiB })
+    const first = await openStore(path)
     await first.consumers.create('mailer', OLD, { from: 'start' })
-    await appendBatches(first, 15)
+    await first.retention.set({ name: 'old', match: OLD, maxAgeMs: 1 })
+    const batches = await appendUntilFull(first)
     await first.close()
     fillDisk(disk)
     const store = await openStore(path)
+    expect(await store.query(OLD).count()).toBe(90 * batches)
     await store.consumers.delete('mailer')
-    expect(await store.consumers.list().toArray()).toEqual([])
+    await vi.waitFor(async () => expect(await store.query(OLD).count()).toBe(0), 20_000)
+    await store.retention.delete('old')
+    await store.compact()
+    await expectRecovered(store, batches)
+  })
+
+  test('a node makes room', { tags: 'slow' }, async () => {
+    const { store, batches } = await fullStore({ journal: new MemoryJournal().way() })
+    await store.delete(OLD)
+    await store.compact()
+    await expectRecovered(store, batches)
   })
 
   test('the commands make room in the store of a killed service', { tags: 'slow' }, async () => {

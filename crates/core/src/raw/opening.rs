@@ -62,16 +62,15 @@ impl RawStore {
         recovery::refuse_linked_folders(&*fs, &directory)?;
         let take = if options.network_file_system { Lock::take_over } else { Lock::take };
         let (lock, reserve) = (Arc::new(take(&*fs, &directory)?), Reserve::new(&fs, &directory));
-        let open = || {
-            let (fs, host) = (Arc::clone(&fs), Arc::clone(&host));
+        let open = |host, directory, options| {
             let held = (Arc::clone(&lock), Arc::clone(&reserve));
-            Self::open_watched(fs, host, directory.clone(), options.clone(), held, prepare, &watch)
+            Self::open_watched(Arc::clone(&fs), host, directory, options, held, prepare, &watch)
         };
-        match open() {
+        match open(Arc::clone(&host), directory.clone(), options.clone()) {
             // Recovery may need space, and only an open store can free some.
             Err(error @ Error::DiskFull { .. }) => {
                 let loan = reserve.lend(|_| 0);
-                if loan.has_freed { open() } else { Err(error) }
+                if loan.has_freed { open(host, directory, options) } else { Err(error) }
             }
             opened => opened,
         }

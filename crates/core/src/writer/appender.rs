@@ -54,6 +54,7 @@ pub(super) enum SpaceRequest {
 
 /// Writes frames at the end of the log.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Appender {
     pub(super) shared: Arc<Shared>,
     queue: Arc<Queue>,
