@@ -127,7 +127,7 @@ describe('another prefix', () => {
     const run = async <T>(bucket: BucketOptions, work: (store: Store) => Promise<T>) => {
       await using vault = await openStore(ofVault, { bucket })
       const encryption = { keys, vault, personal: { joined: { subject: 'entity' } } }
-      await using store = await openStore(ofStore, { encryption })
+      await using store = await openStore(ofStore, { encryption } as never)
       return await work(store)
     }
     await run(first.quiet, (store) => store.append({ entity: 'ada', fact: 'joined', payload: {} }))
