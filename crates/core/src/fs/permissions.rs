@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io;
+#[cfg(unix)]
 use std::path::Path;
 
 use super::system::Folder;
