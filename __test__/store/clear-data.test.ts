@@ -113,6 +113,9 @@ describe('a clear fact', () => {
       complete: false,
       reasons: [{ code: 'undeclared', events: [{ position: 0 }] }],
     })
+    const { id } = await store.delete({ fact: 'emailChanged' })
+    expect(await store.erase('ada')).toMatchObject(erasure(0, 'needsCompaction'))
+    await store.undelete(id as string)
     const told = await open(PERSONAL, { clear: ['emailChanged'] })
     expect(await told.erase('ada')).toEqual(erasure(0))
   })

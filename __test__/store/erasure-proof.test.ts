@@ -225,6 +225,10 @@ describe('a bucket', { tags: 'slow' }, () => {
     expect(Number((await store.compact()).bucketUntil)).toBeGreaterThan(Number(until))
     for (const subject of ['a', 'b']) expect(await store.erase(subject)).toMatchObject({ until })
     const { writer } = contextOf(store, 'test')
+    // A writer that has only just started may not have collected the expired restore points.
+    const note = (until: number) => writer.call(NOTE_BUCKET_DEADLINE, { of: ['past'], until })
+    await note(1)
+    expect(await note(Number(until))).toBeGreaterThan(Date.now())
     const { call } = writer
     vi.spyOn(writer, 'call').mockImplementation((declared, ...rest) =>
       declared.name === NOTE_BUCKET_DEADLINE.name ? Promise.resolve(0) : call(declared, ...rest),

@@ -243,7 +243,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
   if (own.length > 0)
     reasons.add(
       'savedStates',
-      `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
+      `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store, with purgeBucket if it has a bucket.`,
     )
   // Expired events can no longer be examined, and may all have been encrypted, so these states cause no warning either.
   if (withExpired.size > 0)
@@ -320,7 +320,7 @@ async function addRestorePoints(
   if (until !== undefined && mayNote && reasons.all.length === 0) {
     const of = [
       stringifyJson([subjects.toSorted(), [...(store.session.personal?.facts ?? [])]]),
-      stringifyJson([...search.purgedPlaintext].map(({ id }) => id)),
+      stringifyJson([...new Set([...search.purgedPlaintext].map(({ id }) => id))]),
     ]
     until = await store.writer.call(NOTE_BUCKET_DEADLINE, { of, until })
     if (until <= dateNow()) return

@@ -2,7 +2,9 @@
 // that a compaction reports move on with each later deletion, so in a busy store they would never be reached.
 
 import { createHash } from 'node:crypto'
+import { readBucketRecord } from '../../log/bucket-record.js'
 import { checkStrings } from '../../log/read/filter.js'
+import { COLLECT_MS } from '../../log/restore-points.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { DeletionContext } from '../deletion/context.js'
 import { deletionReading } from '../deletion/deletions.js'
@@ -41,15 +43,18 @@ export const NOTE_BUCKET_DEADLINE: CallDeclaration<BucketDeadline, number> = {
 }
 
 export async function noteDeadlineHere(
-  { state, bucket }: DeletionContext,
+  { state, bucket, directory, openedAt }: DeletionContext,
   { of, until }: BucketDeadline,
 ): Promise<number> {
+  // A deadline is void once the length of the history changes.
+  const historyMs = directory && (await readBucketRecord(directory))?.historyMs
   let earliest = until
   for (const description of checkStrings(of, 'of')) {
-    const name = `erasure/${createHash('sha256').update(description).digest('base64url')}`
+    const name = `erasure/${createHash('sha256').update(`${historyMs} ${description}`).digest('base64url')}`
     const value = await state.change('node', name, (known) => known ?? Buffer.from(String(until)))
     earliest = Math.min(earliest, Number(Buffer.from(value as Uint8Array).toString()))
   }
-  // Restore points expire only while the bucket works.
-  return bucket !== undefined && bucket.stats().problem === undefined ? earliest : until
+  // Restore points expire only while the bucket works, and a writer has run for long enough to collect them.
+  if (bucket === undefined || bucket.stats().problem !== undefined) return until
+  return Math.max(earliest, Math.min(until, openedAt + COLLECT_MS))
 }

@@ -55,7 +55,8 @@ interface RemovedRanges {
   readonly expired: PositionRange[]
   /** Deletions and redactions that a compaction has purged. */
   readonly purged: PositionRange[]
-  readonly purgedDeletions: readonly Deletion[]
+  /** All deletions and redactions, purged or not. */
+  readonly deletions: readonly Deletion[]
 }
 
 export class ReadableSearch {
@@ -124,8 +125,8 @@ export class ReadableSearch {
       removed ??= await this.#removedRanges()
       const { hidden, expired, purged } = removed
       this.needsCompaction ||= overlap(hidden, ranges)
-      for (const one of removed.purgedDeletions)
-        if (overlap([rangeOf(one)], unproven)) this.purgedPlaintext.add(one)
+      for (const one of removed.deletions)
+        if (one.compacted && overlap([rangeOf(one)], unproven)) this.purgedPlaintext.add(one)
       if (overlap([...expired, ...purged], unproven))
         await this.states.search(fact, entities, common(expired, unproven))
       refuseOtherLog()
@@ -151,6 +152,11 @@ export class ReadableSearch {
     const { session, queue } = this.#store
     const fact = queue.declarations.clearData?.undeclared.filter((one) => !personal.facts.has(one))
     if (!fact?.length) return
+    // Deleted events cannot be read, so any deletion may have had such plaintext.
+    const { deletions } = await this.#removedRanges()
+    for (const one of deletions)
+      if (one.compacted) this.purgedPlaintext.add(one)
+      else this.needsCompaction = true
     const subjects = [...this.#subjects]
     for (let at = 0; at < subjects.length; at += ENTITIES) {
       const entity = subjects.slice(at, at + ENTITIES).map((exact) => ({ exact }))
@@ -220,14 +226,14 @@ export class ReadableSearch {
   }
 
   async #removedRanges(): Promise<RemovedRanges> {
-    const deletions = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
-    const all = deletions.filter(({ firstPosition }) => firstPosition !== undefined)
-    const purgedDeletions = all.filter(({ kind, compacted }) => compacted && kind !== 'retention')
+    const listed = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
+    const all = listed.filter(({ firstPosition }) => firstPosition !== undefined)
+    const deletions = all.filter(({ kind }) => kind !== 'retention')
     return {
       hidden: all.filter(({ compacted }) => !compacted).map(rangeOf),
       expired: all.filter(({ kind }) => kind === 'retention').map(rangeOf),
-      purged: purgedDeletions.map(rangeOf),
-      purgedDeletions,
+      purged: deletions.filter(({ compacted }) => compacted).map(rangeOf),
+      deletions,
     }
   }
 }
