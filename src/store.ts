@@ -1448,11 +1448,12 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * them. It reports 0 events.
    *
    * @param id The id of the deletion, from `delete()`, `redact()` or `deletions()`.
+   * @param options `partial` accepts the loss of a state that was saved since, and is the only record of expired events.
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the deletion does not exist, was already undone, was purged by a
-   *   compaction, or was made by a retention rule.
+   *   compaction, or was made by a retention rule. `ERR_HISTORY_HIDDEN` if it would destroy a state, unless `partial` is set.
    */
-  async undelete(id: string): Promise<Deleted> {
-    return await undeleteEvents(Store.#contextOf(this, 'undelete'), id)
+  async undelete(id: string, options?: Pick<DeleteOptions, 'partial'>): Promise<Deleted> {
+    return await undeleteEvents(Store.#contextOf(this, 'undelete'), id, options)
   }
 
   /**

@@ -44,7 +44,9 @@ test('after a compaction, a fold is refused unless its filters rule out the purg
   for (const [limits, over, isRefused, asOf] of cases) {
     const load = () => clientOf(limits).load(count, over, { asOf })
     if (isRefused)
-      expect((await rejected(load, 'ERR_HISTORY_HIDDEN')).message).toContain('Name the facts')
+      expect((await rejected(load, 'ERR_HISTORY_HIDDEN')).message).toContain(
+        "List the fold's facts",
+      )
     else expect((await load()).state).toBe(0)
   }
   const subscription = clientOf(acme).subscribe({ entity: 'acme/1' })

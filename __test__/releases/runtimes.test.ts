@@ -61,9 +61,11 @@ describe.runIf(hasTools).each([
       saver,
       path,
       `await add('item:1', 'a', 'b', 'c'); ${query}; await store.snapshots.save('item:1', { version: 2, state: 0 })
-      await store.retention.set({ name: 'items', match: { entity: 'item:*' }, maxCount: 1 })`,
+      await store.retention.set({ name: 'items', match: { entity: 'item:*' }, maxCount: 1 })
+      for (const { name } of await store.problems()) await store.retention.release(name)`,
     )
-    expect(await runOn(other, path, `return ${query}`)).toEqual(['c'])
+    const refused = `try { return ${query} } catch ({ code }) { return code }`
+    expect(JSON.stringify(await runOn(other, path, refused))).toContain('ERR_HISTORY_HIDDEN')
     expect(await runOn(saver, path, `return ${query}`)).toEqual(ALL)
   })
 

@@ -85,6 +85,7 @@ export class Lane {
       this.#setValue,
       this.#setRule,
       this.#deleteRule,
+      this.#release,
       this.#saveSnapshot,
       this.#deleteSnapshots,
       this.#reset,
@@ -151,6 +152,11 @@ export class Lane {
     const wasThere = this.#maxCount !== undefined
     this.#maxCount = undefined
     expect(await store.retention.delete(this.name)).toBe(wasThere)
+  }
+
+  /** A release also makes the client record its folds again. */
+  readonly #release: Step = async (store) => {
+    expect(await store.retention.release(this.name)).toBe(false)
   }
 
   readonly #toggleIndex: Step = async (store) => {

@@ -27,15 +27,15 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
-    catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState awaitConsumer getConsumer
+    catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState mayOwnPurged awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
     readEncryptedRanges readUnpurged readSetAside journalUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
+    noteNeed bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
+    releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),
@@ -80,6 +80,7 @@ const METHODS: [Permission, (store: Store) => Promise<unknown>][] = [
   ['admin', async (store) => store.undelete((await store.delete('b')).id)],
   ['admin', (store) => store.retention.set({ name: 'rule', match: { entity: 'b' }, maxCount: 9 })],
   ['admin', (store) => store.retention.delete('rule')],
+  ['admin', (store) => store.retention.release('hold')],
   ['admin', (store) => store.indexes.create({ name: 'id', on: 'id' })],
   ['read', (store) => store.indexes.list().toArray()],
   ['admin', (store) => store.indexes.delete('id')],

@@ -132,7 +132,7 @@ test('a snapshot that the fold cannot use costs one more read', async () => {
   await store.snapshots.save(ORDER, { name: 'total', revision: 0, version: 1, state: 100 })
   expect(await callsOf(() => client.load(total, ORDER))).toEqual([
     { state: 2, version: 2 },
-    ['histories', 'read'],
+    ['histories', 'noteNeed', 'read'],
   ])
 })
 
@@ -173,8 +173,10 @@ test('the commands of one tick share their calls, and each gets its own events',
     const [results, names] = await callsOf(() => Promise.all(entities.map(command)))
     for (const [nth, entity] of entities.entries())
       expect(results[nth]).toMatchObject(await client.load(seen, entity))
-    expect(new Set(names)).toEqual(new Set(TWO))
-    expect(names.length).toBeLessThanOrEqual(10)
+    // Each of the two folds is recorded once.
+    const others = names.filter((name) => name !== 'noteNeed')
+    expect([new Set(others), names.length - others.length]).toEqual([new Set(TWO), 2])
+    expect(others.length).toBeLessThanOrEqual(10)
   })
 })
 

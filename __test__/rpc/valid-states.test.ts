@@ -151,7 +151,9 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     await using running = store.project(count, sorted)
     await store.retention.set({ name: 'sales', match: SOLD, maxCount: 1 })
     expect([await running.upTo(), await store.query(SOLD).count()]).toEqual([15, 1])
-    expect(await projected(store, { fact: ['sold', 'returned'] })).toBe(1)
+    await expect(projected(store, { fact: ['sold', 'returned'] })).rejects.toMatchObject({
+      code: 'ERR_HISTORY_HIDDEN',
+    })
   })
 
   test('a dry run counts what others have stored', async () => {

@@ -93,6 +93,10 @@ test('a subscription over HTTP skips expired events only if it is partial, or fr
   const stream = (query: string) =>
     fetch(`${url}/events?limit=2&${query}`, { headers: { accept: 'text/event-stream' } })
   expect(await (await stream('after=0')).text()).toContain(HIDDEN.code)
+  const resumed = await fetch(`${url}/events`, {
+    headers: { accept: 'text/event-stream', 'last-event-id': '0' },
+  })
+  expect(await resumed.text()).toContain(HIDDEN.code)
   expect(await (await stream('')).text()).toContain('"position":2')
   const partial = await fetch(`${url}/events?limit=1&after=0&partial=true`, {
     headers: { accept: 'text/event-stream' },

@@ -113,7 +113,7 @@ const RPC_DENIED =
   deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock
   forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
-  declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
+  releaseHold declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
     /\s+/,
   )
@@ -143,6 +143,8 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   checkErasure: [{ vault: OTHER, subjects: [], events: [] }, undefined],
   encryptDropped: [['fact', 'field'], undefined],
   refuseLostState: [{ key: 'any', hasState: false }, undefined],
+  mayOwnPurged: [[{}], false],
+  noteNeed: [{ by: 'stream', kind: 'order:' }, undefined],
   histories: [
     [
       {

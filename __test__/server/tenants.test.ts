@@ -1,4 +1,5 @@
 // What belongs to a tenant, whatever its token's patterns look like, and what it can learn about the others.
+
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
@@ -8,6 +9,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { nodeOf, problemOf, servedNode } from '../cluster/nodes.js'
 import { storeOfFixture } from '../helpers/fixtures.js'
 import { rejected } from '../helpers/refusals.js'
+import { setAndRelease } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
@@ -172,7 +174,7 @@ describe('deletions', () => {
     const removeRivals = async (): Promise<void> => {
       await store.delete('rival/1')
       await store.redact('rival/2')
-      await store.retention.set({ name: 'rule', match: { entity: 'rival/*' }, maxCount: 1 })
+      await setAndRelease(store, { name: 'rule', match: { entity: 'rival/*' }, maxCount: 1 })
       await eventually(async () => expect(await store.stream('rival/3').count()).toBe(1))
     }
     return { ...server, removeRivals }

@@ -250,6 +250,61 @@ describe('a condition', () => {
   })
 })
 
+test('a condition on an entity keeps even an entity that is due as a whole', async () => {
+  const claim = () =>
+    store.append(old('email:a', 'claimed'), { unless: { match: { entity: 'email:a' } } })
+  await claim()
+  expect(await left()).toEqual([0])
+  await expect(claim()).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
+})
+
+test('the condition of a partial load holds nothing', async () => {
+  await store.append(old('a'))
+  const { unless } = await store.load(count, {}, { partial: true })
+  await store.append(recent('a'), { unless })
+  expect(await left()).toEqual([1])
+})
+
+test('no command succeeds on an entity that then loses its history', async () => {
+  const sessions = Array.from({ length: 2000 }, (_, nth) => `session:${nth}`)
+  await store.append(sessions.map((entity) => old(entity)))
+  await store.load(count, 'session:0')
+  let isApplied = false
+  const applied = left().finally(() => (isApplied = true))
+  const touched: string[] = []
+  for (const entity of sessions) {
+    if (isApplied) break
+    const executed = store.execute(count, entity, () => ({ fact: 'touched' }))
+    // A command that has read the entity just before it expires may still append.
+    if (await executed.catch(() => {})) touched.push(entity)
+  }
+  await applied
+  const loads = await Promise.allSettled(touched.map((entity) => store.load(count, entity)))
+  expect(loads.filter(({ status }) => status === 'rejected').length).toBeLessThanOrEqual(1)
+})
+
+test('an undeletion that would destroy the only record of expired events needs partial', async () => {
+  const [totals, own] = [
+    { ...count, name: 'totals' },
+    { ...count, name: 'own' },
+  ]
+  await store.append([old('a'), recent('a', 'noted'), recent('a'), recent('b')])
+  const { id } = await store.delete({ fact: 'noted' })
+  const other = await store.delete('b')
+  const projection = store.project(totals, { entity: 'a' })
+  await projection.upTo()
+  await store.snapshots.save('a', { name: 'own', revision: 1, ...(await store.load(own, 'a')) })
+  expect(await left({ behindSnapshot: 'own' })).toEqual([2])
+  await expect(store.undelete(id)).rejects.toMatchObject({
+    ...HIDDEN,
+    message: expect.stringContaining("1 entity and the projection 'totals'"),
+  })
+  await store.undelete(other.id)
+  expect(await projection.upTo()).toBe(2)
+  await projection.close()
+  expect(await store.undelete(id, { partial: true })).toMatchObject({ lostReadModels: ['totals'] })
+})
+
 describe('a stopped projection', () => {
   const totals = { ...count, name: 'totals' }
 

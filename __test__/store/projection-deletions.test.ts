@@ -66,13 +66,14 @@ test('each of many deletions in a row is reflected when its upTo() resolves', as
   )
 })
 
-test('a projection that cannot be rebuilt stops, and is listed', async () => {
+test('a projection that cannot be rebuilt refuses a deletion, or else stops and is listed', async () => {
   const list = store.project(names, REGISTERED)
   await list.upTo(await store.append({ entity: 'a', ...REGISTERED, payload: { name: 'c' } }))
   await store.retention.set({ name: 'last', match: {}, maxCount: 1 })
   expect(await list.upTo()).toEqual(['a', 'b', 'c'])
   const stopped = expect(list.stopped).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
-  await store.delete('b')
+  await expect(store.delete('b')).rejects.toThrow("the projection '(unnamed)'")
+  await store.delete('b', { partial: true })
   await expect(list.upTo()).rejects.toMatchObject({ code: 'ERR_HISTORY_HIDDEN' })
   await stopped
   expect(await store.problems()).toMatchObject([{ code: 'PROJECTION_STOPPED' }])

@@ -69,7 +69,7 @@ export async function runDeletionCommand(
   }
   await withWriter(call, false, async (store) => {
     if (undo !== undefined) {
-      const restored = await store.undelete(undo)
+      const restored = await store.undelete(undo, { partial })
       const text = `${counted(restored.events, 'event', 'events')} ${phraseFor(restored, variant.undone)}`
       return terminal.result(text + lostStates(restored), restored)
     }

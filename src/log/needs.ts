@@ -1,12 +1,13 @@
 // Tells the writer which events this program's folds and conditions depend on, so that retention rules keep them. Each
-// need is sent once. features/deletion/holds.ts applies the records.
+// need is sent at its first use, and then once a minute while it is used, in case its record was released or lost. features/deletion/holds.ts applies the records.
 
-import { hasCode } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
+import { setTimeout } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
-import type { StoreContext } from './context.js'
+import type { StoreInfo } from './info.js'
 import type { CheckedFilter } from './read/checked-filter.js'
-import type { CallDeclaration } from './writer.js'
+import type { ShutdownSteps } from './shutdown-steps.js'
+import type { CallDeclaration, Writer } from './writer.js'
 
 type Facts = CheckedFilter['fact']
 
@@ -36,10 +37,19 @@ const KIND = /^[A-Za-z_-]{1,64}:/
 const MAX_KINDS = 32
 /** The cache is cleared at this size, in case a program generates its folds. */
 const MAX_GROUPS = 4096
+const PERIOD_MS = 60_000
+
+interface Context {
+  readonly writer: Writer
+  readonly info: StoreInfo
+  readonly shutdown: ShutdownSteps
+}
 
 interface Noted extends Need {
   /** Set until the writer has answered, or has taken too long. */
   pending: Promise<void> | undefined
+  /** The period in which it was last sent. */
+  period: number
 }
 
 const kindOf = (entity: string): string => KIND.exec(entity)?.[0] ?? ''
@@ -63,11 +73,15 @@ const isSame = (ones: Facts, others: Facts): boolean =>
 export class Needs {
   /** The keys of the saved states that projections maintain. A load that starts from one needs no record of its own. */
   readonly projected = new Set<string>()
-  readonly #context: Pick<StoreContext, 'writer' | 'info' | 'shutdown'>
+  /** False while the store's token may only read. */
+  mayRecord: () => boolean = () => true
+  /** Counts periods, so that a use need not read the clock. The timer refers to nothing else of the store. */
+  readonly #period = { count: 0, isTimed: false }
+  readonly #context: Context
   /** Grouped by the fold's name or else by the first fact, which takes no allocation to look up. */
   readonly #noted = new Map<string | undefined, Noted[]>()
 
-  constructor(context: Pick<StoreContext, 'writer' | 'info' | 'shutdown'>) {
+  constructor(context: Context) {
     this.#context = context
   }
 
@@ -113,29 +127,59 @@ export class Needs {
     let kinds = 0
     for (const one of group) {
       if (one.by !== by || one.fold !== fold || !isSame(one.facts, facts)) continue
-      if (one.kind === undefined || entity?.startsWith(one.kind)) return one.pending
       kinds++
+      if (one.kind !== undefined && !entity?.startsWith(one.kind)) continue
+      if (one.period !== this.#period.count) void this.#send(one, group, isExempt)
+      return one.pending
     }
     const kind = entity === undefined ? undefined : kinds < MAX_KINDS ? kindOf(entity) : ''
-    const need = { by, fold, kind, facts: facts && [...facts] }
-    const noted: Noted = { ...need, pending: undefined }
+    const noted: Noted = {
+      by,
+      fold,
+      kind,
+      facts: facts && [...facts],
+      pending: undefined,
+      period: 0,
+    }
     if (this.#noted.size >= MAX_GROUPS || group.length >= MAX_GROUPS) this.forget()
     else this.#noted.set(key, group)
     group.push(noted)
+    noted.pending = this.#send(noted, group, isExempt)
+    return noted.pending
+  }
+
+  #send(
+    noted: Noted,
+    group: Noted[],
+    isExempt: (() => Promise<boolean>) | undefined,
+  ): Promise<void> | undefined {
     const { writer, info, shutdown } = this.#context
-    if (info.readOnly) return undefined
-    const drop = (): void => void group.splice(group.indexOf(noted), 1)
+    noted.period = this.#period.count
+    if (info.readOnly || !this.mayRecord()) return undefined
+    endPeriodLater(this.#period)
+    const { by, fold, kind, facts } = noted
+    const drop = (): void => void (group.includes(noted) && group.splice(group.indexOf(noted), 1))
     // The call is deferred, because a condition is noted while its append is being packed.
     const sent = Promise.resolve()
-      .then(async () => ((await isExempt?.()) ? drop() : writer.call(NOTE_NEED, need)))
+      .then(async () =>
+        (await isExempt?.()) ? drop() : writer.call(NOTE_NEED, { by, fold, kind, facts }),
+      )
       // After an outage, the next use tries again.
-      .catch((error: unknown) => hasCode(error, 'ERR_FORBIDDEN') || drop())
+      .catch(drop)
     const pending = within(TIMEOUTS.needRecord, sent, undefined).then(() => {
       noted.pending = undefined
       unregister()
     })
     const unregister = shutdown.add('projections', () => pending)
-    noted.pending = pending
     return pending
   }
+}
+
+function endPeriodLater(period: { count: number; isTimed: boolean }): void {
+  if (period.isTimed) return
+  period.isTimed = true
+  setTimeout(() => {
+    period.count++
+    period.isTimed = false
+  }, PERIOD_MS).unref()
 }

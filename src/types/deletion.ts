@@ -189,8 +189,8 @@ export interface Retention<Events extends EventType = AnyEvents> {
    * Lets rules expire the events that a fold, a condition or a stopped projection was keeping, and applies them. Pass the
    * `name` of a `RETENTION_HELD` entry of {@link Store.problems}. Returns whether there was such a hold.
    *
-   * Releasing a projection removes its saved state. A fold that is still in use holds again once its program has
-   * restarted. A consumer or SQL projection is released by {@link Consumers.delete} instead.
+   * Releasing a projection removes its saved state. A fold that is still in use holds again within a minute.
+   * A consumer or SQL projection is released by {@link Consumers.delete} instead.
    */
   release(name: string): Promise<boolean>
 }

@@ -45,8 +45,13 @@ export const DELETE_DRY_RUN: CallDeclaration<Removal, Deleted> = {
   decides: true,
 }
 
-/** Takes the id of a deletion or redaction. */
-export const UNDELETE: CallDeclaration<Uint8Array, Deleted> = {
+export interface Undeletion {
+  /** The id of a deletion or redaction. */
+  readonly id: Uint8Array
+  readonly partial: boolean
+}
+
+export const UNDELETE: CallDeclaration<Undeletion, Deleted> = {
   ...ADMIN_WRITE,
   name: 'undelete',
   action: 'undelete()',

@@ -39,13 +39,14 @@ import { refreshProjections } from '../folds/deletion-watch.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
 import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
-import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE } from './calls.js'
+import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE, type Undeletion } from './calls.js'
 import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, refuseLosses, withLostStates } from './lost-states.js'
 import { warnOfMissedMembers } from './missed-members.js'
 import { checkRedaction, withoutSearches } from './personal.js'
+import { lossesOfUndeletion } from './undeletion-losses.js'
 
 const KEYS = ['expect', 'upTo', 'append', 'archive', 'partial', 'dryRun', 'signal'] as const
 
@@ -272,10 +273,16 @@ export function dryRunHere(
 }
 
 /** Reverses a deletion or redaction. */
-export async function undeleteEvents(context: StoreContext, id: unknown): Promise<Deleted> {
+export async function undeleteEvents(
+  context: StoreContext,
+  id: unknown,
+  options: unknown,
+): Promise<Deleted> {
   const { path, order, writer, durability } = context
-  const bytes = uuidBytes(id)
-  const undelete = () => writer.call(UNDELETE, bytes).finally(() => refreshProjections(context))
+  const { partial = false } = readFields(options ?? {}, 'options', ['partial'])
+  const undeletion = { id: uuidBytes(id), partial: boolean(partial, 'options.partial') }
+  const undelete = () =>
+    writer.call(UNDELETE, undeletion).finally(() => refreshProjections(context))
   return traced(channels.deletion, { path, kind: 'undelete' }, () =>
     durability.afterChange(() => order.run(undelete)),
   )
@@ -283,12 +290,18 @@ export async function undeleteEvents(context: StoreContext, id: unknown): Promis
 
 export async function undeleteHere(
   context: DeletionContext,
-  id: Uint8Array,
+  { id, partial }: Undeletion,
   { fencingTokens }: Effect,
   { isRepeated }: Call,
 ): Promise<Deleted> {
   const { addon } = context.session
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+  if (addon.hasExpired && !partial) {
+    const uuid = readUuid(id, 0)
+    for await (const one of deletionReading(context))
+      if (one.id === uuid && one.kind !== 'retention')
+        refuseLosses(await lossesOfUndeletion(context, one, atRisk))
+  }
   const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
     const uuid = readUuid(id, 0)
     let restored: [number, number] = [0, addon.newest()]

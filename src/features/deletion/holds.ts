@@ -57,11 +57,8 @@ export class Holds {
     for (const need of needs) await this.#report(step, need)
     if (await this.#isWaiting(step)) return spare(step, EVERYTHING, -1)
     for (const { filters, after } of ofConsumers) await spare(step, filters, after)
-    const [ofAny, ofNamed] = [false, true].map((isNamed) =>
-      needs.filter(({ kind }) => (kind !== undefined) === isNamed),
-    ) as [Need[], Need[]]
-    for (const need of ofAny) await spare(step, [filterOf(need)], -1)
-    for (const need of ofNamed) await step.expiry.spareLasting(specOf(need))
+    for (const need of needs) if (!letsEntitiesEnd(need)) await spare(step, [filterOf(need)], -1)
+    for (const need of needs.filter(letsEntitiesEnd)) await step.expiry.spareLasting(specOf(need))
   }
 
   /** Ends the hold of a fold or condition, or the wait for their records. Returns whether there was one. */
@@ -87,9 +84,7 @@ export class Holds {
   async #report(step: ExpiryStep, need: Need): Promise<void> {
     const { expiry } = step
     const spec = specOf(need)
-    const held = await (need.kind === undefined
-      ? expiry.newest(spec)
-      : expiry.newestOfLasting(spec))
+    const held = await (letsEntitiesEnd(need) ? expiry.newestOfLasting(spec) : expiry.newest(spec))
     if (held === null) return
     const name = holdNameOf(need)
     step.report({ name, reason: reasonOf(need, name), isCurrent: () => this.needs.has(need) })
@@ -132,6 +127,9 @@ export class Holds {
     return oldestUnfinished(this.#state, name, record, enough)
   }
 }
+
+/** A fold fails for an entity that has expired whole, so that is no silent loss. A condition would just pass. */
+const letsEntitiesEnd = ({ by, kind }: Need): boolean => kind !== undefined && by !== 'condition'
 
 const specOf = (need: Need): Uint8Array => querySpec([filterOf(need)], {}, undefined)
 

@@ -3,19 +3,30 @@
 
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
+import { countMissed } from '../../log/read/missed.js'
 import { querySpec } from '../../log/read/spec.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
+import type { FoldContext } from '../folds/context.js'
 import { decodeStateRecord } from '../folds/state-records.js'
 import { isOutdated } from '../snapshots/outdated.js'
 
-/** Returns the headers of the projections' valid saved states that are the only record of expired events. */
+export type StateAtRisk = Pick<SavedHead, 'name' | 'filters' | 'version' | 'deletionEpoch'>
+
+/** Returns the projections' valid states that are the only record of expired events, whether saved or in memory. */
 export async function projectionsAtRisk({
   session,
   state,
-}: StoreContext): Promise<readonly SavedHead[]> {
-  const heads: SavedHead[] = []
-  if (!session.native.hasExpired) return heads
+  projections,
+}: FoldContext): Promise<readonly StateAtRisk[]> {
+  const heads: StateAtRisk[] = []
+  const { native } = session
+  if (!native.hasExpired) return heads
+  for (const filters of projections.unsaved) {
+    const { deletionEpoch } = native
+    if ((await countMissed(session, filters, {})) > 0)
+      heads.push({ name: '(unnamed)', filters, version: native.newest(), deletionEpoch })
+  }
   for await (const page of state.list('model', STATES_OF_QUERIES)) {
     for (const { name, value } of page) {
       if (decodeStateRecord(value).projection?.hidden === undefined) continue
@@ -31,11 +42,11 @@ export async function projectionsAtRisk({
 export async function withLostProjections(
   { session }: StoreContext,
   deleted: Deleted,
-  atRisk: readonly SavedHead[],
+  atRisk: readonly StateAtRisk[],
   wouldChange?: (queries: Uint8Array[]) => Promise<readonly boolean[]>,
 ): Promise<Deleted> {
   if (atRisk.length === 0) return deleted
-  const eventsOf = ({ filters = EVERYTHING, version }: SavedHead): Uint8Array =>
+  const eventsOf = ({ filters = EVERYTHING, version }: StateAtRisk): Uint8Array =>
     new Uint8Array(querySpec(filters, { asOf: version }, undefined))
   const isLost = await (wouldChange?.(atRisk.map(eventsOf)) ??
     Promise.all(atRisk.map((head) => isOutdated(session, head, undefined))))

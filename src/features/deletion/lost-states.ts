@@ -30,14 +30,17 @@ export async function withLostStates(
   return lostStates.length === 0 ? deleted : { ...deleted, lostStates }
 }
 
-/** Refuses a deletion whose dry run has found that it destroys states. */
-export function refuseLosses({ lostStates = [], lostReadModels = [] }: Deleted): void {
+/** Refuses a deletion or undeletion that would destroy these states. */
+export function refuseLosses({
+  lostStates = [],
+  lostReadModels = [],
+}: Pick<Deleted, 'lostStates' | 'lostReadModels'>): void {
   // Entities are only counted, because their names may be personal data.
   const { length } = lostStates
   const owners = lostReadModels.map((name) => `the projection '${name}'`)
   if (length > 0) owners.unshift(length === 1 ? '1 entity' : `${length} entities`)
   if (owners.length === 0) return
-  const message = `Nothing was removed, because that would destroy the saved state of ${owners.join(' and ')}, which is the only record of expired events. A dry run lists them. To accept the loss, pass partial: true (--partial).`
+  const message = `Nothing was changed, because that would destroy the state of ${owners.join(' and ')}, which is the only record of expired events. To accept the loss, pass partial: true (--partial).`
   throw Object.assign(coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 }), {
     written: false,
   })

@@ -2,6 +2,7 @@
 // out. Its content is in its name, so it still holds if its value is lost to damage.
 
 import { invalidArgument, isStateLost } from '../../base/errors.js'
+import { Task } from '../../base/loop/task.js'
 import type { Time } from '../../base/loop/time.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { oneOf, readFields } from '../../base/validate/options.js'
@@ -21,6 +22,7 @@ const NEED = 'need\0'
 const INCOMPLETE = 'incomplete\0'
 /** How long programs get to use their folds, if those may have been used before there were records. */
 const WAIT_MS = 7 * 24 * 3_600_000
+const RETRY_MS = 1000
 /** A need past one of these limits is recorded as a need of everything, so that callers cannot fill the state log. */
 const MAX_RECORDS = 2000
 const MAX_LENGTH = 16_384
@@ -42,8 +44,9 @@ export class NeedRecords {
   readonly #session: Session
   readonly #state: StateLog
   readonly #time: Time
-  /** The values that are not stored, as on a full disk. They count all the same, and each rule tries to store them. */
+  /** The values that are not stored, as on a full disk. They count all the same, and a task keeps trying. */
   readonly #unstored = new Map<string, Uint8Array>()
+  #retrying: Task | undefined
   /** The number of records, roughly. It is counted when the first is added. */
   #count: number | undefined
 
@@ -77,7 +80,6 @@ export class NeedRecords {
   }
 
   async list(): Promise<Need[]> {
-    for (const [name, value] of [...this.#unstored]) await this.#store(name, value)
     return (await this.#names()).map(needIn)
   }
 
@@ -122,10 +124,23 @@ export class NeedRecords {
   async #store(name: string, value: Uint8Array): Promise<void> {
     this.#unstored.set(name, value)
     if (this.#isInMemory) return
-    await this.#state.set('model', name, value, -1).then(
-      () => this.#unstored.delete(name),
-      () => {},
-    )
+    await this.#write(name, value).catch(() => this.#retryLater())
+  }
+
+  async #write(name: string, value: Uint8Array): Promise<void> {
+    await this.#state.set('model', name, value, -1)
+    this.#unstored.delete(name)
+  }
+
+  #retryLater(): void {
+    if (this.#retrying !== undefined) return void this.#retrying.wake(RETRY_MS)
+    const task = new Task({ keeps: 'nothing', backoff: [RETRY_MS, 60_000] })
+    this.#retrying = task
+    void task.run(async () => {
+      if (this.#session.closed) task.stop()
+      else for (const [name, value] of this.#unstored) await this.#write(name, value)
+      return Infinity
+    }, RETRY_MS)
   }
 
   /** Returns null for a value that may be lost. */

@@ -25,6 +25,7 @@ export interface ProjectionDescription {
   /** Undefined if the projection's fold has no name, in which case its state is never saved. */
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
+  readonly partial: boolean
 }
 
 /** Registers a running projection with the writer, which sends it requests for as long as the call lasts. */

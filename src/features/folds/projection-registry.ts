@@ -84,6 +84,12 @@ export class ProjectionRegistry {
     }
   }
 
+  /** The filters of the running projections that have no saved state, and would fail without all their events. */
+  get unsaved(): readonly (readonly CheckedFilter[])[] {
+    const unsaved = [...this.#running].filter(({ key, partial }) => key === undefined && !partial)
+    return unsaved.map(({ filters }) => filters)
+  }
+
   /** Advances running projections to the current deletion epoch. */
   async renew(): Promise<void> {
     await Promise.all([...this.#running].map((projection) => projection.ask({ to: 'renew' })))

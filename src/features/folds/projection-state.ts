@@ -78,6 +78,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #mustRepeatStart = false
   /** False for a read-only store or token. */
   readonly #maySave: boolean
+  readonly #partial: boolean
   readonly #context: StoreContext
   readonly #fold: Fold<S, E>
   readonly #input: MatchInput<E>
@@ -107,6 +108,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     projection: ProjectionProgress<S>,
     partial: boolean,
   ) {
+    this.#partial = partial
     this.#context = context
     this.#fold = fold
     this.#input = input
@@ -141,7 +143,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     }
     // Other errors are ignored here, because invalid filters also make `#begin()` fail.
     this.#context.writer
-      .call(RUN_PROJECTION, { key: this.key, filters: this.filters }, call)
+      .call(RUN_PROJECTION, { key: this.key, filters: this.filters, partial: this.#partial }, call)
       .catch((error: unknown) => isLogReplaced(error) && !call.signal.aborted && this.#register())
   }
 

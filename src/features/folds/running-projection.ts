@@ -13,17 +13,19 @@ import { type RequestOutcome, TRY_LATER } from './request-outcome.js'
 export class RunningProjection {
   readonly key: StateKey | undefined
   readonly filters: readonly CheckedFilter[]
+  readonly partial: boolean
   /** The position that the projection reported in its last reply. */
   position = -1
   hasBegun = false
   readonly #call: Call<ProjectionRequest, ProjectionReply>
 
   constructor(
-    { key, filters }: ProjectionDescription,
+    { key, filters, partial }: ProjectionDescription,
     call: Call<ProjectionRequest, ProjectionReply>,
   ) {
     this.key = key
     this.filters = checkFilters(filters, 'over')
+    this.partial = partial
     this.#call = call
   }
 

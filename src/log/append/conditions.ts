@@ -21,6 +21,11 @@ export type ConditionHook = (
   isOfFold: boolean,
 ) => readonly CheckedFilter[]
 
+/** Records the events that conditions depend on, so that retention rules keep them. */
+export interface ConditionNeeds {
+  ofFilters(by: 'condition', fold: undefined, filters: readonly CheckedFilter[]): unknown
+}
+
 const ofFolds = new WeakSet<object>()
 
 /** Marks the condition of a command over a query. Its fold has already recorded which events it needs, if any. */

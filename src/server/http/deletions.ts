@@ -3,10 +3,10 @@ import { invalidArgument } from '../../base/errors.js'
 import type { Filter, RedactOptions } from '../../types/index.js'
 import { inNameOf } from '../core/restricted-store.js'
 import { LISTS_BODY_BYTES, readObject } from './bodies.js'
-import { inPath, json, jsonBody } from './describing.js'
+import { inPath, json, jsonBody, query } from './describing.js'
 import { LIMIT } from './event-routes.js'
 import { matchOf } from './filters.js'
-import { countOf } from './parameters.js'
+import { countOf, flagOf } from './parameters.js'
 import { sendList } from './pump.js'
 import { eventOf } from './reading.js'
 import type { HttpCall, Route, Schema } from './route.js'
@@ -142,11 +142,19 @@ export const DELETION_ROUTES: readonly Route[] = [
     right: 'admin',
     id: 'undelete',
     summary: 'Undoes a deletion or redaction',
-    parameters: [inPath('id', UUID, 'Its id.')],
+    parameters: [
+      inPath('id', UUID, 'Its id.'),
+      query('partial', FLAG, 'Goes ahead although states then lack expired events.'),
+    ],
     answers: DELETED,
     problems: { ...WRITE_PROBLEMS, 400: 'It is not in force, or cannot be undone.' },
     answer: async (call) =>
-      sendResult(call, await call.store.undelete(call.parameters.get('id') as string)),
+      sendResult(
+        call,
+        await call.store.undelete(call.parameters.get('id') as string, {
+          partial: flagOf(call.parameters, 'partial'),
+        }),
+      ),
   },
   {
     method: 'POST',

@@ -41,7 +41,7 @@ export async function followEvents(call: HttpCall): Promise<void> {
     'Last-Event-ID',
   )
   const after = resumed ?? resumePointOf(parameters.get('after'), 'after') ?? -1
-  const isFromStart = [null, '', '-1'].includes(parameters.get('after'))
+  const isFromStart = after === -1 || after === ''
   const messages: Messages = {
     missedCheck: new MissedCheck(flagOf(parameters, 'partial'), isFromStart),
     event: (event) =>

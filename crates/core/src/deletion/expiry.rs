@@ -23,6 +23,7 @@ use crate::positions::Positions;
 use crate::query::{ReadSpec, Subject, matching};
 use crate::raw::{RawStore, nothing};
 use crate::state::{StateLog, StateSlot, snapshot_name};
+use crate::submission::{AppendOptions, Condition, SubmissionBuilder};
 
 /// Maximum number of events to expire in one commit.
 const COMMIT_EVENTS: usize = 1 << 20;
@@ -30,6 +31,8 @@ const COMMIT_EVENTS: usize = 1 << 20;
 const STEP_EVENTS: usize = 1 << 16;
 /// Maximum number of entities whose bounds are cached.
 const ENTITIES_MAX: usize = 1 << 18;
+/// Maximum number of entities that expire whole in one commit, whose condition names them all.
+const ENDING_AT_ONCE: usize = 1 << 14;
 /// Maximum number of decisions that are tracked separately. Older ones are merged.
 const DECISIONS_MAX: usize = 64;
 
@@ -107,6 +110,10 @@ pub struct Expiry {
     decision_count: u64,
     /// The positions of the candidates, in ascending order.
     candidates: Vec<u64>,
+    /// The entities that were not spared because they expire whole.
+    ending: BTreeSet<String>,
+    /// None of `ending` has other events before this position.
+    ending_checked_to: u64,
     /// On a node, the state of the store that the search saw.
     precondition: Precondition,
     rule_changes: u64,
@@ -147,6 +154,8 @@ impl Expiry {
             decisions: Vec::new(),
             decision_count: 0,
             candidates: Vec::new(),
+            ending: BTreeSet::new(),
+            ending_checked_to: 0,
             precondition: store.precondition(),
             rule_changes: store.node.rule_changes.load(Ordering::Acquire),
             newly_encrypted: Arc::default(),
@@ -158,8 +167,8 @@ impl Expiry {
 
     /// Commits the tombstone that expires `positions`. Returns how many of these events were
     /// visible.
-    fn expire(&mut self, of: &Subject, rule: &str, positions: &Positions) -> Result<u64> {
-        let store = &self.store;
+    fn expire(&mut self, rule: &str, positions: &Positions, append: &[u8]) -> Result<u64> {
+        let (store, of) = (&self.store, &Subject::Query(self.filters.clone()));
         let _one_at_a_time = store.lock_deletions();
         let id = random_uuid(&*store.shared().host);
         let mut tombstone = store.with_view(|view| {
@@ -173,7 +182,7 @@ impl Expiry {
                 // Expiry frees space, so it goes on without an anchor if the disk is full.
                 tombstone.id = state.next_generation().ok().flatten().map_or(id, |anchor| anchor.0);
             }
-            store.commit(&nothing(), &tombstone, self.precondition, &[])?;
+            store.commit(append, &tombstone, self.precondition, &[])?;
             self.precondition.tombstone_count += 1;
         }
         Ok(events)
@@ -214,7 +223,7 @@ impl Expiry {
 
     /// Like [`Expiry::newest`], but leaves out the entities that are about to expire whole.
     pub fn newest_of_lasting(&self, query: &ReadSpec) -> Result<Option<EventRef>> {
-        self.locate(self.of_lasting(query)?.last().copied())
+        self.locate(self.of_lasting(query, &mut |_| {})?.last().copied())
     }
 
     fn locate(&self, position: Option<u64>) -> Result<Option<EventRef>> {
@@ -236,13 +245,21 @@ impl Expiry {
 
     /// Like [`Expiry::spare`], but lets an entity expire if all of its events are candidates.
     pub fn spare_lasting(&mut self, query: &ReadSpec) -> Result<()> {
-        let spared = self.of_lasting(query)?;
+        let mut ending = std::mem::take(&mut self.ending);
+        if ending.is_empty() {
+            self.ending_checked_to = self.store.watermark();
+        }
+        let spared = self.of_lasting(query, &mut |entity| {
+            ending.insert(entity.to_owned());
+        })?;
+        self.ending = ending;
         self.candidates.retain(|position| spared.binary_search(position).is_err());
         Ok(())
     }
 
     /// The candidates that match `query`, and whose entity has a visible event that is no candidate.
-    fn of_lasting(&self, query: &ReadSpec) -> Result<Vec<u64>> {
+    /// `on_ending` gets the entities of the other matches.
+    fn of_lasting(&self, query: &ReadSpec, on_ending: &mut dyn FnMut(&str)) -> Result<Vec<u64>> {
         let matching: Vec<u64> = self.matching(query)?.iter().collect();
         let mut lasts: HashMap<String, bool> = HashMap::new();
         let mut found = Vec::new();
@@ -255,8 +272,12 @@ impl Expiry {
                     Some(known) => *known,
                     None => self.is_lasting(&entity)?,
                 };
+                if is_lasting {
+                    found.push(position);
+                } else {
+                    on_ending(&entity);
+                }
                 lasts.insert(entity, is_lasting);
-                found.extend(is_lasting.then_some(position));
             }
         }
         Ok(found)
@@ -348,8 +369,8 @@ impl Expiry {
         self.store.with_view(|view| matching(view, filters, &within))
     }
 
-    /// Expires the candidates, and returns how many of them were visible. This takes one commit, or
-    /// two if only some of the rule's filters name facts.
+    /// Expires the candidates, and returns how many of them were visible. Entities that expire whole
+    /// have commits of their own.
     pub fn hide(&mut self) -> Result<u64> {
         let mut candidates = std::mem::take(&mut self.candidates);
         self.precondition.tombstone_count = self.store.precondition().tombstone_count;
@@ -362,16 +383,55 @@ impl Expiry {
         // their states need these events.
         let entities = std::mem::take(&mut *self.newly_encrypted.lock());
         candidates.remove(&self.store.events_of(entities, &candidates)?);
-        let subject = Subject::Query(self.filters.clone());
+        let ending: Vec<String> = std::mem::take(&mut self.ending).into_iter().collect();
         let mut hidden = 0;
-        for (expired_facts, events) in self.split_by_facts(candidates)? {
-            if !events.is_empty() {
-                let expiry_rule = self.expiry_rule(expired_facts).text();
-                hidden += self.expire(&subject, &expiry_rule, &events)?;
-            }
+        for entities in ending.chunks(ENDING_AT_ONCE) {
+            let own = self.store.events_of(entities.to_vec(), &candidates)?;
+            candidates.remove(&own);
+            hidden += self.hide_ending(entities.to_vec(), own)?;
         }
+        hidden += self.hide_with(candidates, &nothing())?;
         // Dropping the shared list stops the node from collecting entities.
         self.newly_encrypted = Arc::default();
+        Ok(hidden)
+    }
+
+    /// Expires entities whole, except those that have got an event since they were checked. The
+    /// commit has that as its condition, so no append can come in between.
+    fn hide_ending(&mut self, mut entities: Vec<String>, mut events: Positions) -> Result<u64> {
+        let named = |entities: &[String]| {
+            let entity = Some(entities.iter().cloned().map(Pattern::Exact).collect());
+            vec![Filter { entity, ..Filter::default() }]
+        };
+        while !events.is_empty() {
+            let after = self.store.watermark().checked_sub(1);
+            let from = Some(self.ending_checked_to);
+            let later = ReadSpec { from, ..ReadSpec::new(Subject::Query(named(&entities))) };
+            let later = self.with_entities(&self.store.read(later)?.visible_positions()?)?;
+            let active: BTreeSet<String> = later.into_iter().map(|(_, entity)| entity).collect();
+            entities.retain(|entity| !active.contains(entity));
+            events.remove(&self.store.events_of(active.into_iter().collect(), &events)?);
+            let unless = vec![Condition { filters: named(&entities), after }];
+            let mut append = SubmissionBuilder::new();
+            append.push(0, &[], &AppendOptions { unless, ..AppendOptions::default() });
+            match self.hide_with(events.clone(), &append.finish()) {
+                Err(Error::ConditionFailed { .. }) => {}
+                hidden => return hidden,
+            }
+        }
+        Ok(0)
+    }
+
+    /// Expires events together with a packed append. This takes one commit, or two if only some of
+    /// the rule's filters name facts.
+    fn hide_with(&mut self, events: Positions, append: &[u8]) -> Result<u64> {
+        let mut hidden = 0;
+        for (expired_facts, events) in self.split_by_facts(events)? {
+            if !events.is_empty() {
+                let expiry_rule = self.expiry_rule(expired_facts).text();
+                hidden += self.expire(&expiry_rule, &events, append)?;
+            }
+        }
         Ok(hidden)
     }
 

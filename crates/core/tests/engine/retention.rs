@@ -119,6 +119,18 @@ fn an_entity_can_be_spared_unless_it_expires_whole() {
 }
 
 #[test]
+fn an_entity_that_gets_an_event_before_the_commit_does_not_expire_whole() {
+    let store = timed(&["idle", "woken", "new"].map(|entity| event(entity, "went", b"x")));
+    let aged = Retention { max_age: Some(Age::Recorded(0)), ..rule() };
+    let mut expiry = store.expiry(vec![Filter::default()], aged).unwrap();
+    assert_eq!(expiry.search().unwrap(), Some(2));
+    expiry.spare_lasting(&ReadSpec::new(Subject::Query(vec![Filter::default()]))).unwrap();
+    append(&store, &[event("woken", "came", b"x")]).unwrap();
+    assert_eq!(expiry.hide().unwrap(), 1);
+    assert_eq!(positions(&all(&store).unwrap()), [1, 2, 3]);
+}
+
+#[test]
 fn events_that_wait_to_be_hidden_can_be_spared() {
     let rows = [event("a", "went", b"x"), event("b", "went", b"x"), event("a", "came", b"x")];
     let store = timed(&rows);
