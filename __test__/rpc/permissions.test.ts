@@ -27,13 +27,13 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
-    catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState mayOwnPurged awaitConsumer getConsumer
+    catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState mayOwnPurged readTableChanges awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
     readEncryptedRanges readUnpurged readSetAside journalUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    noteNeed bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
+    noteNeed notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
 }

@@ -59,7 +59,7 @@ test('a condition over HTTP holds, but not that of a partial command', async () 
   await store.append(old('user:1'))
   const client = await ways.http({ right: 'append', all: true })
   const decide = () => ({ entity: 'other', fact: 'noted' })
-  await client.execute(count, { fact: 'used' }, decide, { partial: true })
+  await client.execute(count, [{ fact: 'used' }], decide, { partial: true })
   await store.retention.set(RULE)
   expect(await store.exists('user:1')).toBe(false)
 
@@ -78,7 +78,7 @@ test.each(['http', 'rpc'] as const)(
     expect((await client.load(count, 'foreign')).state).toBe(0)
     for (const _ of ['expired', 'purged']) {
       await expect(client.load(count, 'own')).rejects.toMatchObject(HIDDEN)
-      await expect(client.load(count, { fact: 'used' })).rejects.toMatchObject(HIDDEN)
+      await expect(client.load(count, [{ fact: 'used' }])).rejects.toMatchObject(HIDDEN)
       expect((await client.load(count, 'new')).state).toBe(0)
       await store.compact()
     }
@@ -105,6 +105,7 @@ test('a subscription over HTTP skips expired events only if it is partial, or fr
 
   const first = async (options: object) => {
     for await (const { position } of connect(url).subscribe({}, options)) return position
+    return undefined
   }
   await expect(first({ after: 0 })).rejects.toMatchObject(HIDDEN)
   expect([await first({ after: 0, partial: true }), await first({})]).toEqual([2, 0])

@@ -187,7 +187,7 @@ describe('a fold over an entity', () => {
 })
 
 describe('a fold over a query', () => {
-  const USED = { fact: 'used', scope: 'shop' }
+  const USED = [{ fact: 'used', scope: 'shop' }]
   beforeEach(async () => {
     await store.append([{ ...old('a'), scope: 'shop' }, old('b'), old('c', 'other')])
   })
@@ -213,7 +213,7 @@ describe('a fold over a query', () => {
         HIDDEN,
       )
       expect((await store.load(count, USED, { partial: true })).state).toBe(0)
-      expect((await store.load(count, { fact: 'never' })).state).toBe(0)
+      expect((await store.load(count, [{ fact: 'never' }])).state).toBe(0)
       await store.compact()
     }
   })
@@ -260,7 +260,7 @@ test('a condition on an entity keeps even an entity that is due as a whole', asy
 
 test('the condition of a partial load holds nothing', async () => {
   await store.append(old('a'))
-  const { unless } = await store.load(count, {}, { partial: true })
+  const { unless } = await store.load(count, [{}], { partial: true })
   await store.append(recent('a'), { unless })
   expect(await left()).toEqual([1])
 })
@@ -373,6 +373,7 @@ describe('what no record protects', () => {
   test('a resumed subscription skips only if it is partial', async () => {
     const next = async (options: object) => {
       for await (const { position } of store.subscribe({}, options)) return position
+      return undefined
     }
     await expect(next({ after: 0 })).rejects.toMatchObject(HIDDEN)
     expect(await next({ after: 0, partial: true })).toBe(2)

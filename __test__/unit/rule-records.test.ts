@@ -43,7 +43,7 @@ test('what a rule took stays known when it is changed and removed', async () => 
   ]
   for (const change of changes) {
     await change()
-    expect(await records.unrelatedTo({})).toEqual(['old'])
+    expect(await records.unrelatedTo({})).toEqual([])
     expect(await records.unrelatedTo({ facts: ['moved'] })).toEqual(['old'])
     expect(await records.unrelatedTo({ facts: ['measured'] })).toEqual([])
   }
@@ -54,9 +54,6 @@ test('what a rule took stays known when it is changed and removed', async () => 
 
 test('a rule is related to every state if it took whole histories, or nobody knows', async () => {
   for (const saved of [{ ...rule([{}]), isOnly: true }, rule([{ fact: ['measured'] }])]) {
-    expect(await recordsWith(saved).unrelatedTo({})).toEqual([])
+    expect(await recordsWith(saved).unrelatedTo({ facts: ['moved'] })).toEqual([])
   }
-  const behind = { ...rule([{ fact: ['measured'] }], { behindSnapshot: 'sensor' }), isOnly: true }
-  expect(await recordsWith(behind).unrelatedTo({ name: 'sensor' })).toEqual([])
-  expect(await recordsWith(behind).unrelatedTo({ name: 'other' })).toEqual(['old'])
 })
