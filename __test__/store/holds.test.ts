@@ -291,16 +291,18 @@ test('an undeletion that would destroy the only record of expired events needs p
   await store.append([old('a'), recent('a', 'noted'), recent('a'), recent('b')])
   const { id } = await store.delete({ fact: 'noted' })
   const other = await store.delete('b')
+  // A rule trusts a snapshot only if it has an event from after the deletions.
+  await store.append(recent('a'))
   const projection = store.project(totals, { entity: 'a' })
   await projection.upTo()
   await store.snapshots.save('a', { name: 'own', revision: 1, ...(await store.load(own, 'a')) })
-  expect(await left({ behindSnapshot: 'own' })).toEqual([2])
+  expect(await left({ behindSnapshot: 'own' })).toEqual([2, 4])
   await expect(store.undelete(id)).rejects.toMatchObject({
     ...HIDDEN,
     message: expect.stringContaining("1 entity and the projection 'totals'"),
   })
   await store.undelete(other.id)
-  expect(await projection.upTo()).toBe(2)
+  expect(await projection.upTo()).toBe(3)
   await projection.close()
   expect(await store.undelete(id, { partial: true })).toMatchObject({ lostReadModels: ['totals'] })
 })

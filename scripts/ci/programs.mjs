@@ -9,6 +9,7 @@ import { step } from '../steps.mjs'
 /** Debian's packages, by a command that each one provides. */
 const DEBIAN = {
   jq: 'jq',
+  bindfs: 'bindfs',
   zstd: 'zstd',
   curl: 'curl',
   openssl: 'openssl',
