@@ -55,7 +55,7 @@ test('an import keeps revisions and deletions, and says what it leaves out', asy
   const { code, stderr } = await tetralog(importing(directory, (await sourceWith(HISTORY)).address))
   expect(code).toBe(0)
   expect(stderr).toMatch(
-    /^Projections .*: totals\n\$acl .*: a\n.* new ids: 4@a\n6 events are new, 1 was stored already, 6 revisions were scavenged/,
+    /^Projections .*: totals\n.* new ids: 4@a\n6 events are new, 1 was stored already, 6 revisions were scavenged/,
   )
   expect((await contentOf(directory))[0]).toBe(`3@a placed ${uuidFrom('twice')} 2 {} 3`)
   const client = bareClient((await served({ store: await openStore(directory) })).url)
@@ -277,6 +277,50 @@ test('an import finds the leader, and copies a follower only if it is told to', 
   })
 })
 
+const CLOSING = '{"$acl":{"$r":"sales"}}'
+
+test.each<[string, Row]>([
+  ['a', ['$$a', 0, '$metadata', 'acl', CLOSING]],
+  ['$settings', ['$settings', 0, 'settings', 'acl', '{"$userStreamAcl":{"$r":"sales"}}']],
+  ['$policies', ['$policies', 0]],
+])(
+  'an import copies nothing from a source with access rules, until --ignore-acls: %s',
+  async (name, rule) => {
+    const source = await sourceWith([['a', 0], rule])
+    const directory = newDirectory()
+    await (await Store.open(directory)).close()
+    const words = importing(directory, source.address)
+    expect(await tetralog(words)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(`: ${name}. Add --ignore-acls`),
+    })
+    expect(await namesIn(directory)).toEqual([])
+    const { code, stderr } = await tetralog([...words, '--ignore-acls'])
+    expect([code, stderr]).toEqual([0, expect.stringContaining('not enforced')])
+    expect(await namesIn(directory)).toContain('0@a')
+  },
+)
+
+test('an import accepts an ACL that was removed, and --follow stops at a new one', async () => {
+  const { url, store } = await served()
+  const [source, directory] = [bareClient(url), newDirectory()]
+  for (const data of [CLOSING, '{}']) await source.append('$$a', [proposed('$metadata', data)])
+  const { process: child, ended } = startCommand(
+    [...importing(directory, addressOf(url)), '--follow'],
+    120_000,
+  )
+  onTestFinished(() => void child.kill('SIGKILL'))
+  await once(child.stderr as NodeJS.ReadableStream, 'data')
+  await source.append('$$b', [proposed('$metadata', CLOSING)])
+  await store.append({ entity: 'b', fact: 'secret' })
+  expect(await ended).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(': b. Add --ignore-acls'),
+  })
+  expect(await namesIn(directory)).toEqual(['0@$$a', '1@$$a'])
+  expect((await tetralog(importing(directory, addressOf(url)))).code).toBe(1)
+})
+
 test('an import names the settings that are in force at the source, and no earlier ones', async () => {
   const projection = (name: string, revision: number, state: object): Row => [
     `$projections-${name}`,
@@ -296,7 +340,7 @@ test('an import names the settings that are in force at the source, and no earli
     projection('old', 1, { deleted: true }),
     ['$connectors/sink', 0, '$conn-mngt-connector-created'],
   ])
-  const { stderr } = await tetralog(importing(newDirectory(), source.address))
+  const { stderr } = await tetralog([...importing(newDirectory(), source.address), '--ignore-acls'])
   expect(stderr).toMatch(
     /^Default ACLs .*: \$settings\nA category .*: \$stream_by_category\nProjections .*: \$by_correlation_id\nConnectors .*: sink\n0 events/,
   )

@@ -41,15 +41,19 @@ export async function sourceWith(rows: Row[]) {
       })
       .filter(({ stream, revision }) => !names.includes(`${revision}@${stream}`))
 
-  function read({ all, stream, backwards, count, control }: KurrentReadOptions): Answer {
+  function read({ all, stream, backwards, count, control, filter }: KurrentReadOptions): Answer {
     const responsesOf = (records: EventRecord[]): ReadResponse[] =>
       (backwards ? records.reverse() : records)
         .slice(0, count)
         .map((event) => ({ event: { event } }))
     if (stream === undefined) {
       const from = all?.position?.commit ?? 0
+      const prefixes = filter?.stream?.prefixes ?? ['']
       const found = responsesOf(
-        recordsWithout(node.notInAll).filter(({ commit = 0 }) => commit >= from),
+        recordsWithout(node.notInAll).filter(
+          ({ commit = 0, stream = '' }) =>
+            commit >= from && prefixes.some((one) => stream.startsWith(one)),
+        ),
       )
       const status = found.length > node.failsAfter ? STATUS.UNAVAILABLE : STATUS.OK
       return [framed(ReadResponse, ...found.slice(0, node.failsAfter)), status]

@@ -20,6 +20,10 @@ export const importCommand = command({
       type: 'boolean',
       help: 'with --from: leave out events that cannot be stored',
     },
+    'ignore-acls': {
+      type: 'boolean',
+      help: 'with --from: copy a source that has ACLs, although they are not enforced',
+    },
     ...WRITTEN_STORE,
   },
   examples: [
@@ -56,15 +60,20 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
       const { KurrentSource } = await import('../kurrent/source.js')
       const { KurrentImport } = await import('../kurrent/import.js')
       const skipsRefused = values['skip-refused'] === true
+      const ignoresAcls = values['ignore-acls'] === true
       const source = new KurrentSource(values.from, signal)
       await withWriter(call, values.create === true, async (store) => {
-        const copy = new KurrentImport(store, source, terminal, { signal, skipsRefused })
+        const copy = new KurrentImport(store, source, terminal, {
+          signal,
+          skipsRefused,
+          ignoresAcls,
+        })
         await copy.catchUp()
         if (values.follow) await copy.follow()
       }).finally(() => source.close())
       return undefined
     }
-    for (const flag of ['follow', 'skip-refused'] as const)
+    for (const flag of ['follow', 'skip-refused', 'ignore-acls'] as const)
       if (values[flag]) throw new UsageError(`--${flag} goes only with --from`)
     const files = args.length > 1 ? args.slice(1) : ['-']
     const format = formatOf(values.format)

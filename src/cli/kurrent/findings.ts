@@ -4,6 +4,7 @@ import { NO_BYTES } from '../../server/grpc/protobuf.js'
 import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shared.js'
 import { objectIn } from '../../server/kurrent/metadata.js'
 import { baseOf, isMetastream, POLICY_STREAMS } from '../../server/kurrent/names.js'
+import { accessRuleIn } from '../../server/kurrent/write/acls.js'
 import { grouped } from '../terminal.js'
 
 const MAX_NAMED = 20
@@ -33,7 +34,13 @@ type Kind = keyof typeof FINDINGS
 
 /** Each of these is an event that is missing from the copy, so all are named. */
 const LOSSES: readonly Kind[] = ['duplicates', 'refused']
+const ACCESS_RULES: readonly Kind[] = ['settings', 'acls']
 const CATEGORY_PROJECTIONS = ['$by_category', '$stream_by_category']
+
+function listOf(names: readonly string[], limit: number): string {
+  const more = names.length > limit ? `, and ${grouped(names.length - limit)} more` : ''
+  return names.slice(0, limit).join(', ') + more
+}
 
 export class ImportFindings {
   readonly #names = new Map<Kind, Set<string>>()
@@ -58,12 +65,19 @@ export class ImportFindings {
       else set('projections', projection, isUsed === true && deleted !== true)
     } else if (connector !== undefined)
       set('connectors', connector, !propertyOf(record, 'type')?.endsWith('deleted'))
-    else if (stream === '$settings') {
-      const settings = objectIn(data)
-      set('settings', stream, '$userStreamAcl' in settings || '$systemStreamAcl' in settings)
-    } else if (POLICY_STREAMS.includes(stream)) this.add('settings', stream)
+    else if (stream === '$settings' || POLICY_STREAMS.includes(stream))
+      set('settings', stream, accessRuleIn(stream, data) !== undefined)
     else if (isMetastream(stream) && (!baseOf(stream).startsWith('$') || stream === '$$$all'))
-      set('acls', baseOf(stream), '$acl' in objectIn(data))
+      set('acls', baseOf(stream), accessRuleIn(stream, data) !== undefined)
+  }
+
+  /** Throws if the inspected events leave an access rule in force. */
+  refuseAccessRules(): void {
+    const names = ACCESS_RULES.flatMap((kind) => [...(this.#names.get(kind) ?? [])])
+    if (names.length === 0) return
+    throw new Error(
+      `the source has access rules, which Tetralog does not enforce, so any token for the whole store could read the streams that they close: ${listOf(names, MAX_NAMED)}. Add --ignore-acls to copy them anyway, and give callers limited tokens`,
+    )
   }
 
   /** Returns a sentence for each kind that was found since the last call. */
@@ -71,10 +85,8 @@ export class ImportFindings {
     const sentences = [...this.#names]
       .filter(([, names]) => names.size > 0)
       .map(([kind, names]) => {
-        const named = LOSSES.includes(kind) ? [...names] : [...names].slice(0, MAX_NAMED)
-        const more =
-          names.size > named.length ? `, and ${grouped(names.size - named.length)} more` : ''
-        return `${FINDINGS[kind]}: ${named.join(', ')}${more}`
+        const limit = LOSSES.includes(kind) ? names.size : MAX_NAMED
+        return `${FINDINGS[kind]}: ${listOf([...names], limit)}`
       })
     this.#names.clear()
     return sentences

@@ -18,6 +18,7 @@ import {
   isMetastream,
   isStreamName,
   metastreamOf,
+  POLICY_STREAMS,
   quoted,
 } from '../../server/kurrent/names.js'
 import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
@@ -38,6 +39,14 @@ const MAX_ROUNDS = 4
 /** Older servers can leave the events of a transaction out of $all. */
 const COMPLETE_SINCE = '23.10.2'
 
+/** Selects the streams that can hold access rules. */
+const ACCESS_RULES = { stream: { prefixes: ['$$', '$settings', ...POLICY_STREAMS] }, window: 4096 }
+
+interface ImportOptions extends Omit<TargetOptions, 'findings'> {
+  /** Whether to copy a source that has access rules. Otherwise it is refused. */
+  readonly ignoresAcls: boolean
+}
+
 /** The last event of the source that was handled. */
 interface Checkpoint extends Position {
   readonly id: string
@@ -52,6 +61,8 @@ export class KurrentImport {
   readonly #findings = new ImportFindings()
   /** A line for each stream that differs from the source. */
   readonly #differing: string[] = []
+  /** The commit position up to which the source's access rules need no further check. */
+  #checkedUpTo: number
   #compared = 0
   #checkpoint: Checkpoint | undefined
   #bytes = 0
@@ -60,12 +71,13 @@ export class KurrentImport {
     store: Store,
     source: KurrentSource,
     terminal: Terminal,
-    options: Omit<TargetOptions, 'findings'>,
+    { ignoresAcls, ...options }: ImportOptions,
   ) {
     this.#store = store
     this.#source = source
     this.#terminal = terminal
     this.#signal = options.signal
+    this.#checkedUpTo = ignoresAcls ? Number.POSITIVE_INFINITY : -1
     this.#target = new Target(store, source, { ...options, findings: this.#findings })
   }
 
@@ -79,6 +91,7 @@ export class KurrentImport {
       this.#terminal.note('The leader cannot be reached, so this copies a node that may lag')
     const isAllComplete = await this.#isAllComplete()
     this.#checkpoint = await this.#savedCheckpoint()
+    await this.#checkAccessRules(newest?.commit ?? -1)
     // An earlier run may have been killed between writing and deleting them.
     await this.#target.deleteGaps()
     try {
@@ -123,6 +136,18 @@ export class KurrentImport {
     return undefined
   }
 
+  /** Looks for access rules before anything is copied, because a stream's events may precede the rule that closes it. */
+  async #checkAccessRules(end: number): Promise<void> {
+    if (end <= this.#checkedUpTo) return
+    const [found, position] = [new ImportFindings(), this.#checkpoint]
+    const all = position ? { position } : { start: true as const }
+    for await (const records of this.#source.read({ all, count: END, filter: ACCESS_RULES }))
+      for (const record of records)
+        if (position === undefined || !isAt(position, record)) found.inspect(record)
+    found.refuseAccessRules()
+    this.#checkedUpTo = end
+  }
+
   async #copy(how: KurrentReadOptions, end = Number.POSITIVE_INFINITY): Promise<void> {
     const position = this.#checkpoint
     for await (const records of this.#source.read({
@@ -130,6 +155,10 @@ export class KurrentImport {
       all: position ? { position } : { start: true },
     })) {
       const fresh = records.filter((record) => position === undefined || !isAt(position, record))
+      const unchecked = new ImportFindings()
+      for (const record of fresh)
+        if ((record.commit ?? 0) > this.#checkedUpTo) unchecked.inspect(record)
+      unchecked.refuseAccessRules()
       for (const record of fresh) {
         this.#bytes += record.data?.length ?? 0
         this.#findings.inspect(record)

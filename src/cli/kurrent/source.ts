@@ -84,7 +84,9 @@ export async function callForEach<T, R>(
 }
 
 const readRequest = (options: KurrentReadOptions): Buffer =>
-  ReadRequest.frame({ options: { ...options, noFilter: true, uuids: { text: true } } }).take()
+  ReadRequest.frame({
+    options: { ...options, noFilter: !options.filter || undefined, uuids: { text: true } },
+  }).take()
 
 interface Node {
   readonly session: ClientHttp2Session

@@ -9,12 +9,16 @@ function aclMembersOf(stream: string): readonly string[] {
   return stream === '$settings' ? ['$userStreamAcl', '$systemStreamAcl'] : []
 }
 
-/** Throws for an event that sets a stream's ACL, a default ACL or a stream policy. An empty ACL closes nothing, and passes. */
+/** Names the ACL, default ACL or stream policy that an event sets, if any. An empty ACL closes nothing, and does not count. */
+export function accessRuleIn(stream: string, data: Uint8Array): string | undefined {
+  const isSet = (name: string): boolean => Object.keys(objectIn(data)[name] ?? {}).length > 0
+  return POLICY_STREAMS.includes(stream) ? 'a policy' : aclMembersOf(stream).find(isSet)
+}
+
+/** Throws for an event that sets an access rule. */
 export function refuseAcl({ entity, payload }: NewEvent): void {
   if (entity[0] !== '$') return
-  const isSet = (name: string): boolean =>
-    Object.keys(objectIn(payload as Uint8Array)[name] ?? {}).length > 0
-  const rule = POLICY_STREAMS.includes(entity) ? 'a policy' : aclMembersOf(entity).find(isSet)
+  const rule = accessRuleIn(entity, payload as Uint8Array)
   if (rule === undefined) return
   throw invalid(
     `The write to ${quoted(entity)} sets ${rule}, which Tetralog does not enforce: leave it out, and give callers limited tokens, as in 'tetralog token --jwt-secret FILE --entity PATTERN'.`,
