@@ -165,10 +165,11 @@ describe('the generated token', () => {
       expect([name, readFileSync(join(parentPath, name)).includes(token)]).toEqual([name, false])
   })
 
-  test('is not printed by serve, whose link signs in with it', async () => {
+  test('is not printed by serve, whose link is short-lived in a pipe', async () => {
     const folder = temporaryFolder()
     const { started, stop } = startServe([folder, '--create', '--port', '0'])
-    const { url, token, tokenFile, signInUrl } = await started()
+    const { url, token, tokenFile, signInUrl, signInExpiresAt } = await started()
+    expect(Date.parse(signInExpiresAt)).toBeLessThanOrEqual(Date.now() + 120_000)
     expect(tokenFile).toBe(fileIn(folder))
     const body = JSON.stringify({ code: codeOf(signInUrl) })
     const session = await fetch(`${url}/session`, { method: 'POST', body })
@@ -194,6 +195,29 @@ describe('the code of the sign-in link', () => {
     const cookie = headers['set-cookie']?.[0]?.split(';')[0] as string
     expect((await call('/session', { headers: { cookie } })).json).toEqual({ right: 'admin' })
     expect((await call('/session', { body: { code } })).status).toBe(401)
+  })
+
+  test('lasts an hour, and its cookie ends with the server although the token survives', async () => {
+    await using store = await Store.open(temporaryFolder())
+    const before = Date.now()
+    const first = await store.serve({ port: 0 })
+    expect(first.signInExpiresAt.getTime()).toBeGreaterThanOrEqual(before + 3_600_000)
+    const cookies: string[] = []
+    for (const given of [{ code: codeOf(first.signInUrl) }, { token: first.token }]) {
+      const body = JSON.stringify(given)
+      const { headers } = await fetch(`${first.url}/session`, { method: 'POST', body })
+      cookies.push(headers.get('set-cookie')?.split(';')[0] as string)
+    }
+    const rightsAt = (url: string) =>
+      Promise.all(
+        cookies.map(async (cookie) =>
+          (await fetch(`${url}/session`, { headers: { cookie } })).json(),
+        ),
+      )
+    expect(await rightsAt(first.url)).toEqual([{ right: 'admin' }, { right: 'admin' }])
+    await first.close()
+    const { url } = await store.serve({ port: 0 })
+    expect(await rightsAt(url)).toEqual([{ right: null }, { right: 'admin' }])
   })
 
   test('expires', async () => {

@@ -235,6 +235,8 @@ export interface ListenSettings extends ServeSettings {
   readonly ownToken?: string | undefined
   /** Set only by the command `tetralog serve`. */
   readonly nodeToken?: string | undefined
+  /** How long the sign-in link is valid. Set only by the command `tetralog serve`. */
+  readonly signInCodeMs?: number | undefined
   /** The port from `vaultPortOf()`, if the server has a vault to ask. */
   readonly vaultPort?: MessagePort | undefined
   /** Whether the program validates its own appends. */

@@ -85,10 +85,11 @@ export async function serve(
     unregister()
   }
   const unregister = shutdown.add('servers', close)
-  const { url, token, signInUrl } = await thread.listening.catch((error: unknown) => {
+  const listening = await thread.listening.catch((error: unknown) => {
     unregister()
     throw error
   })
+  const { url, token } = listening
   const settings = { ...given, port: Number(/\d+$/.exec(url)), ownToken: token }
 
   const supervise = async (): Promise<void> => {
@@ -108,7 +109,7 @@ export async function serve(
   }
   const failure = new Promise<never>((_, reject) => void supervise().catch(reject))
   failure.catch(unregister)
-  return { serving: { url, token, signInUrl, close }, failure }
+  return { serving: { ...listening, close }, failure }
 }
 
 interface ServerThread {

@@ -27,7 +27,7 @@ export async function listen(
   const tokens = new Tokens(settings.ownToken ?? newToken(), settings.nodeToken)
   const signed =
     settings.jwt && new (await import('./core/signed-tokens.js')).SignedTokens(settings.jwt)
-  const code = new SignInCode(limits.signInCodeMs)
+  const code = new SignInCode(settings.signInCodeMs ?? limits.signInCodeMs)
   const access = new Access(tokens, signed, code, settings, store.id)
   const gate = new AcceptGate()
   const dispatcher = new Dispatcher(
@@ -58,7 +58,8 @@ export async function listen(
     if (tls !== undefined) watches.push(tls.stop)
     port = new Port(dispatcher, limits, gate, tls?.server)
     const url = urlOf(settings, await port.listen(settings.host, settings.port))
-    return { url, token: tokens.own, signInUrl: `${url}/#/sign-in?code=${code.text}`, close }
+    const signInUrl = `${url}/#/sign-in?code=${code.text}`
+    return { url, token: tokens.own, signInUrl, signInExpiresAt: new Date(code.expiresAt), close }
   } catch (error) {
     await close()
     throw error

@@ -78,8 +78,10 @@ export interface Serving {
    * in memory.
    */
   readonly token: string
-  /** A link that opens the web console, and signs it in with `token`. It works once, within an hour. */
+  /** A link that opens the web console, and signs it in as `admin` until the server stops. It works once. */
   readonly signInUrl: string
+  /** When the unused link expires, which is an hour after the start. */
+  readonly signInExpiresAt: Date
   /** Stops accepting requests, waits for running ones, and ends open streams. The store stays open. */
   close(): Promise<void>
 }

@@ -183,9 +183,9 @@ export const serve = command({
 host '0.0.0.0' means every IPv4 address, and '::' every address. Logs are JSON lines on stderr.
 
 Every caller needs a token. The server generates one for 'admin', and prints a link that signs the
-console in with it, once and within an hour. That token is kept in DIR, and 'tetralog token DIR'
-prints it. With --tokens, signed tokens, --read-only or --keys, it is printed here instead, and lasts
-until the server stops.
+console in until the server stops. The link works once, within an hour, or within two minutes if the
+output is not a terminal. The token is kept in DIR, and 'tetralog token DIR' prints it. With --tokens,
+signed tokens, --read-only or --keys, it is printed here instead, and lasts until the server stops.
 
 The permissions are 'read', 'append' and 'admin'. Token files and certificates are reloaded when
 they change. With --since, the server refuses to start on a store that was rolled back to before
@@ -324,6 +324,9 @@ async function open(
   return store
 }
 
+/** How long the sign-in link is valid if the output is not a terminal, and so may be a log that others read. */
+const LOGGED_LINK_MS = 120_000
+
 /** Serves until a signal arrives or the server fails. */
 async function serveStore(
   call: ServeCall,
@@ -332,7 +335,8 @@ async function serveStore(
   settings: ServeSettings,
   logger: Logger,
 ): Promise<void> {
-  const { args, values, signal } = call
+  const { args, values, signal, terminal } = call
+  const signInCodeMs = terminal.streams.stdout.isTTY ? undefined : LOGGED_LINK_MS
   const stopLogging = await logStore(store, logger)
   let vault: Store | undefined
   try {
@@ -342,7 +346,7 @@ async function serveStore(
       throw new Error(`${values.vault} is not this store's vault, which has the id ${bound}`)
     const { serving, failure } = await serveInThread(
       contextOf(store, 'serve'),
-      { ...settings, nodeToken: link?.token },
+      { ...settings, nodeToken: link?.token, signInCodeMs },
       vault && contextOf(vault, 'serve'),
       logger,
     ).catch(throwWithFlags)
@@ -377,7 +381,7 @@ async function serveStore(
 
 async function announce(
   { args, values, terminal }: ServeCall,
-  { url, token: own, signInUrl: link }: Serving,
+  { url, token: own, signInUrl: link, signInExpiresAt }: Serving,
   cluster: ClusterStats | undefined,
 ): Promise<void> {
   const directory = args[0] as string
@@ -389,6 +393,7 @@ async function announce(
   await terminal.result(`Serving ${directory} at ${url}`, {
     url,
     signInUrl,
+    signInExpiresAt: signInUrl && signInExpiresAt.toISOString(),
     token,
     tokenFile,
     cluster,

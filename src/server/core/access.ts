@@ -72,9 +72,9 @@ export class Access {
     return hasOwnTokens(this.#settings) || (!anonymous && tls?.ca === undefined)
   }
 
-  /** Returns the server's own token for the code of its sign-in link, but only once. */
+  /** Returns a token that lasts until the server stops for the code of the sign-in link, but only once. */
   redeem(code: string): string | undefined {
-    return this.#code.redeem(code) ? this.#tokens.own : undefined
+    return this.#code.redeem(code) ? this.#tokens.ofLink : undefined
   }
 
   /** Identifies the caller synchronously. Returns undefined for a signed token that needs `verify()` first. */

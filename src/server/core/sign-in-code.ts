@@ -4,17 +4,18 @@ import { dateNow, randomBytes } from '../../base/platform.js'
 
 export class SignInCode {
   readonly text = randomBytes(16).toString('hex')
-  #expiresAt: number
+  readonly expiresAt: number
+  #isUsed = false
 
   constructor(validMs: number) {
-    this.#expiresAt = dateNow() + validMs
+    this.expiresAt = dateNow() + validMs
   }
 
   /** Returns true at most once. It compares hashes, so that its timing reveals nothing about the code. */
   redeem(given: string): boolean {
-    if (hash('sha256', given) !== hash('sha256', this.text) || dateNow() >= this.#expiresAt)
-      return false
-    this.#expiresAt = Number.NEGATIVE_INFINITY
+    if (this.#isUsed || dateNow() >= this.expiresAt) return false
+    if (hash('sha256', given) !== hash('sha256', this.text)) return false
+    this.#isUsed = true
     return true
   }
 }

@@ -3,6 +3,7 @@ import { hash } from 'node:crypto'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
 import { warn } from '../../base/warnings.js'
+import { newToken } from './generated-token.js'
 import { comparableId, idsIn } from './revocations.js'
 import { readTexts, watchTexts } from './watched-files.js'
 
@@ -49,6 +50,8 @@ interface KnownToken {
 export class Tokens {
   /** The `admin` token that the server has generated. */
   readonly own: string
+  /** The `admin` token behind the sign-in link's cookie. Unlike `own`, it is never shown or kept, so it ends with the server. */
+  readonly ofLink = newToken()
   /** Keyed by a hash of the cookie value, so that the timing of a lookup reveals nothing about a token. */
   #known = new Map<string, KnownToken>()
   /** The ids (`jti`) of the signed tokens that are revoked. */
@@ -105,6 +108,7 @@ export class Tokens {
       this.#known.set(digest(cookieValueOf(token)), { right, tokenName })
     for (const [token, right] of entries) add(token, right, names?.get(token) ?? 'node token')
     add(this.own, 'admin', 'startup token')
+    add(this.ofLink, 'admin', 'sign-in link')
   }
 }
 

@@ -26,8 +26,8 @@ async function tokenOf({ exchange, access }: HttpCall): Promise<string> {
   }
   if (typeof code !== 'string' || token !== undefined)
     throw invalidArgument('body.code', 'must be a string, and come without a token')
-  const own = access.redeem(code)
-  if (own !== undefined) return own
+  const ofLink = access.redeem(code)
+  if (ofLink !== undefined) return ofLink
   const detail = 'The link has been used, or has expired: sign in with a token.'
   throw new HttpError(401, 'ERR_FORBIDDEN', detail, { needed: 'read' })
 }
