@@ -2,6 +2,7 @@
 // that holds the parts of an open store. The TSDoc comments are the source of the generated API reference.
 
 import { inspect } from 'node:util'
+import { FIND_HIDDEN, type FindHidden } from './base/adapter-keys.js'
 import { fromNative, invalidArgument } from './base/errors.js'
 import { type OpenTarget, PROJECT_INTO } from './base/projection-target.js'
 import { withCallerStack } from './base/rejection.js'
@@ -25,7 +26,7 @@ import { vaultSessionOf } from './features/encryption/key-cache.js'
 import { whileImporting } from './features/encryption/late-events.js'
 import { projectInto } from './features/external-projections/projection.js'
 import { execute } from './features/folds/commands/execute.js'
-import { load } from './features/folds/load.js'
+import { findHidden, load } from './features/folds/load.js'
 import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
 import { lineageOf } from './features/lineage/lineage.js'
@@ -241,6 +242,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     Object.defineProperty(Store.prototype, WATCH_DECIDE, {
       value(this: Store, watcher: DecideWatcher) {
         this.#context.watchDecide = watcher
+      },
+    })
+    Object.defineProperty(Store.prototype, FIND_HIDDEN, {
+      value(this: Store, ...given: Parameters<FindHidden>) {
+        return findHidden(Store.#contextOf(this, 'aggregateStream'), ...given)
       },
     })
     Object.defineProperty(Store.prototype, PROJECT_INTO, {

@@ -119,7 +119,7 @@ describe.each(RELEASES)('Emmett %s', (name, reactor) => {
         rows.push(data.n)
       },
     } as never)
-    const upTo = (await (await withEvents()).process(processor)).upTo()
+    const upTo = (await (await withEvents()).process(processor, { resume: false })).upTo()
     if (name === '0.42.0') expect(await upTo.then(() => rows)).toEqual([1, 2, 3])
     else await expect(upTo).rejects.toThrow()
   })

@@ -13,10 +13,11 @@ import {
 } from '@event-driven-io/emmett'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, type RecordedEvent, Store, uuidFrom, uuidV7 } from '../../index.js'
-import { emmettStore, type Stored } from '../../src/emmett/index.js'
+import { emmettStore, type ProcessOptions, type Stored } from '../../src/emmett/index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
+import { holdsOf } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
@@ -122,9 +123,66 @@ test('a stream is not aggregated without its expired events, unless they are bef
   for (const read of [{}, { from: 1n }])
     expect(await aggregate('deleted', read)).toMatchObject({ state: 6 })
   expect((await events.readStream('part')).events).toMatchObject(added(4))
-  const load = vi.spyOn(store, 'load')
   expect(await aggregate('part', { from: 3n })).toMatchObject({ state: 4 })
-  expect(load).not.toHaveBeenCalled()
+})
+
+/** Returns a store whose stream `s` has two events that are old enough for the rule `VIEWS`, between and after others. */
+async function withViews() {
+  const time = manualTime()
+  const store = await Store.memory({ time })
+  onTestFinished(() => store.close())
+  const viewed = { type: 'Viewed', data: { n: 100 } }
+  await emmettStore(store).appendToStream('s', [...added(1), viewed, ...added(2, 4), viewed])
+  await time.advance(120_000)
+  return store
+}
+const VIEWS = { name: 'views', match: { fact: 'Viewed' }, maxAgeMs: 60_000 }
+
+test.each([{ facts: ['Added'] }, { partial: true }])(
+  'a stream that has lost events of one type is aggregated, and accepts commands, with %o',
+  async (options) => {
+    const store = await withViews()
+    await store.retention.set(VIEWS)
+    const events = emmettStore(store, options)
+    for (const [read, state] of [
+      [{}, 7],
+      [{ to: 3n }, 3],
+      [{ from: 3n }, 6],
+    ] as const) {
+      await expect(emmettStore(store).aggregateStream('s', { ...sum, read })).rejects.toThrow(
+        /emmettStore\(store, \{ facts: .*emmettStore\(store, \{ partial: true \}\)/,
+      )
+      expect(await events.aggregateStream('s', { ...sum, read })).toMatchObject({ state })
+    }
+    for (const read of [{ to: 1n }, { from: 3n, to: 4n }, { from: 3n, maxCount: 2n }])
+      await emmettStore(store).aggregateStream('s', { ...sum, read })
+    expect(await CommandHandler(sum)(events, 's', (state) => added(state))).toMatchObject({
+      newState: 14,
+      nextExpectedStreamVersion: 6n,
+    })
+  },
+)
+
+test.each([
+  [{}, {}, 207, 5],
+  [{ facts: ['Added'] }, {}, 7, 3],
+  [{ facts: ['Added'] }, { from: 2n }, 6, 3],
+  [{ partial: true }, {}, 207, 3],
+])('a state holds only the events that it needs: %o, %o', async (options, read, state, left) => {
+  const store = await withViews()
+  const events = emmettStore(store, options)
+  expect(await events.aggregateStream('s', { ...sum, read })).toMatchObject({ state })
+  await store.retention.set(VIEWS)
+  expect((await events.readStream('s')).events).toHaveLength(left)
+})
+
+test('a range that meets a gap or an empty stream holds nothing', async () => {
+  const store = await withViews()
+  await store.delete('s', { upTo: 1 })
+  for (const stream of ['s', 'none'])
+    await emmettStore(store).aggregateStream(stream, { ...sum, read: { from: 2n } })
+  await store.retention.set(VIEWS)
+  expect([await store.stream('s').count(), await holdsOf(store)]).toEqual([2, []])
 })
 
 test('a processor gets the events of all streams, but no system events', async () => {
@@ -228,6 +286,9 @@ test.each([
 test('inline projections and wrong arguments are refused', async () => {
   const store = await memoryStore()
   refusedArgument(() => emmettStore(store, { projections: [{}] } as never), 'options.projections')
+  for (const facts of [[], 'Added', [1]])
+    refusedArgument(() => emmettStore(store, { facts } as never), 'options.facts')
+  refusedArgument(() => emmettStore(store, { partial: 1 } as never), 'options.partial')
   refusedArgument(() => emmettStore(Promise.resolve(store) as never), 'store')
   const events = emmettStore(store)
   await rejectedArgument(() => events.appendToStream('s', [{}] as never), 'events[0]')
@@ -316,25 +377,32 @@ const summing = (seen: number[]) =>
     },
   })
 
-test("a projector that asks for the beginning continues from the store's checkpoint only with resume", async () => {
+test('a projector must say at every start whether it resumes, and otherwise gets all events again', async () => {
   const store = await memoryStore()
   const [events, seen] = [emmettStore(store), [] as number[]]
-  const run = async (options = {}) => {
+  const run = async (options: ProcessOptions) => {
     await using consumer = await events.process(summing(seen), options)
     await consumer.upTo()
   }
-  await events.appendToStream('s', added(1))
-  await run()
-  await events.appendToStream('s', added(2))
-  await rejectedArgument(run, 'options.resume')
-  expect(seen).toEqual([1])
+  const refused = summing(seen)
+  const start = vi.spyOn(refused, 'start')
+  for (const n of [1, 2]) {
+    await events.appendToStream('s', added(n))
+    await rejectedArgument(() => events.process(refused), 'options.resume')
+    await run({ resume: true })
+  }
+  expect([seen.splice(0), start.mock.calls]).toEqual([[1, 2], []])
+  await rejectedArgument(() => run({ resume: false, startFrom: 'END' }), 'options.startFrom')
+  await run({ resume: false })
+  await run({ resume: false })
   await run({ resume: true })
-  await store.consumers.delete('sum')
-  await run()
   expect(seen).toEqual([1, 2, 1, 2])
 })
 
-test('such a projector stops when it takes over as a standby, and skips no event', async () => {
+test.each([
+  [true, [2]],
+  [false, [1, 2]],
+])('a standby must say so too, and takes over with resume: %s', async (resume, expected) => {
   allowWarnings('TETRALOG_CONSUMER_TWICE')
   const folder = temporaryFolder()
   const [one, other] = [
@@ -343,13 +411,30 @@ test('such a projector stops when it takes over as a standby, and skips no event
   ]
   const [events, seen] = [emmettStore(one), [] as number[]]
   await events.appendToStream('s', added(1))
-  const first = await events.process(summing([]))
-  const standby = await emmettStore(other).process(summing(seen))
+  const first = await events.process(summing([]), { resume })
+  await rejectedArgument(() => emmettStore(other).process(summing(seen)), 'options.resume')
+  const standby = await emmettStore(other).process(summing(seen), { resume })
   await first.upTo()
+  expect([standby.active, seen]).toEqual([false, []])
   await first.close()
-  const warning = nextWarning('TETRALOG_HANDLER_FAILED')
+  await vi.waitFor(
+    () => expect([standby.active, seen]).toEqual([true, expected.slice(0, -1)]),
+    20_000,
+  )
   await events.appendToStream('s', added(2))
-  await standby.stopped
-  expect(await warning).toContain('resume: true')
-  expect([seen, (await one.consumers.get('sum'))?.position]).toEqual([[], 0])
+  await standby.upTo()
+  expect(seen).toEqual(expected)
+})
+
+test('a projector that does not resume gets no event again when the writer changes', async () => {
+  const folder = temporaryFolder()
+  const writer = await openStore(folder, { shared: true })
+  const [events, seen] = [emmettStore(await openStore(folder, { shared: true })), [] as number[]]
+  await events.appendToStream('s', added(1))
+  const consumer = await events.process(summing(seen), { resume: false })
+  await consumer.upTo()
+  await writer.close()
+  await events.appendToStream('s', added(2))
+  await consumer.upTo()
+  expect(seen).toEqual([1, 2])
 })

@@ -357,7 +357,7 @@ export function isStateLost(error: unknown): boolean {
 export function streamHistoryHidden(entity: string, version: number, cause: Error): TetralogError {
   return coded(
     'ERR_HISTORY_HIDDEN',
-    `Events of the stream '${entity}' up to position ${version + 1} have expired or were lost: pass read: { from: ${version + 2}n } to load the state from the later ones.`,
+    `Events of the stream '${entity}' up to position ${version + 1} have expired or were lost. If states do not need them, list the event types that they do need, as in emmettStore(store, { facts: ['Opened', 'Closed'] }). To compute states from the remaining events, use emmettStore(store, { partial: true }), or pass read: { from: ${version + 2}n }.`,
     { entity, version },
     { cause },
   )

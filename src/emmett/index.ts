@@ -5,7 +5,7 @@
 import type { Store } from '../../index.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
-import { optionalFunction, readFields } from '../base/validate/options.js'
+import { boolean, optionalFunction, readFields } from '../base/validate/options.js'
 import { runProcessor } from './processors.js'
 import { EmmettStreams } from './streams.js'
 import type { EmmettStore, EmmettStoreOptions, ProcessOptions } from './types.js'
@@ -20,7 +20,7 @@ export type * from './types.js'
  * are stored as text. Inline projections are not supported.
  *
  * @param store The store, which may be embedded, shared, connected or a cluster node.
- * @param options The type of positions, the class of conflict errors, and hooks.
+ * @param options The type of positions, the class of conflict errors, the events that states need, and hooks.
  * @throws {TetralogError} ERR_INVALID_ARGUMENT if an argument is invalid, or if the options have inline projections.
  *
  * @example
@@ -73,15 +73,29 @@ export function emmettStore(
 function checkOptions(options: unknown): void {
   const {
     conflict,
+    facts,
     hooks = {},
+    partial = false,
     positions = 'bigint',
     projections = [],
-  } = readFields(options, 'options', ['conflict', 'hooks', 'positions', 'projections'])
+  } = readFields(options, 'options', [
+    'conflict',
+    'facts',
+    'hooks',
+    'partial',
+    'positions',
+    'projections',
+  ])
   if (positions !== 'bigint' && positions !== 'string')
     throw invalidArgument(
       'options.positions',
       `must be 'bigint' or 'string', not ${describe(positions)}`,
     )
+  const isList =
+    Array.isArray(facts) && facts.length > 0 && facts.every((fact) => typeof fact === 'string')
+  if (facts !== undefined && !isList)
+    throw invalidArgument('options.facts', `must be a list of event types, not ${describe(facts)}`)
+  boolean(partial, 'options.partial')
   optionalFunction(conflict, 'options.conflict')
   optionalFunction(
     readFields(hooks, 'options.hooks', ['onAfterCommit']).onAfterCommit,

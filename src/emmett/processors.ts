@@ -1,6 +1,7 @@
 // Runs one of Emmett's reactors or projectors as a consumer.
 
 import type { Store } from '../../index.js'
+import { STARTS_AFRESH } from '../base/adapter-keys.js'
 import { describe } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { aborted } from '../base/loop/abort.js'
@@ -39,21 +40,33 @@ function fromOf(
 }
 
 function checkOptions(options: unknown): ProcessOptions {
-  const { startFrom, resume = false } = readFields(options, 'options', ['startFrom', 'resume'])
+  const { startFrom, resume } = readFields(options, 'options', ['startFrom', 'resume'])
   return {
     startFrom:
       startFrom === undefined
         ? undefined
         : oneOf(startFrom, 'options.startFrom', ['BEGINNING', 'END'] as const),
-    resume: boolean(resume, 'options.resume'),
+    resume: resume === undefined ? undefined : boolean(resume, 'options.resume'),
   }
 }
 
-const resumeMissing = ({ id }: Processor): Error =>
-  invalidArgument(
-    'options.resume',
-    `is missing, and the projector ${describe(id)} asks to start at the beginning although the store has its checkpoint. If its read model has survived, call process(projector, { resume: true }). If it has truncateOnStart or keeps its read model in memory, call store.consumers.delete(projector.id) before process()`,
+/**
+ * Returns whether a projector gets all events again. Emmett does not reveal whether its read model has survived, and even
+ * its start position is known only after a start, which may truncate the model. So every call must say it.
+ */
+function isRebuilt({ id, type }: Processor, { startFrom, resume }: ProcessOptions): boolean {
+  if (type !== 'projector' || resume === true) return false
+  if (resume === undefined)
+    throw invalidArgument(
+      'options.resume',
+      `is missing for the projector ${describe(id)}. If its read model survives a restart, call process(projector, { resume: true }). If it has truncateOnStart or keeps its read model in memory, pass { resume: false }, which gives it all events again at each start`,
+    )
+  if (startFrom !== 'END') return true
+  throw invalidArgument(
+    'options.startFrom',
+    "cannot be 'END' with resume: false, which starts at the beginning: leave it out",
   )
+}
 
 /** The processors that have used personal data. They may stop with the error of an earlier attempt. */
 const privateProcessors = new WeakSet<Processor>()
@@ -70,24 +83,13 @@ export async function runProcessor(
       `must be a reactor or a projector, not ${describe(processor)}`,
     )
   const { id } = processor
-  const { startFrom, resume } = checkOptions(options)
+  const checked = checkOptions(options)
+  const startsAfresh = isRebuilt(processor, checked)
   const driver = new ProcessorDriver(processor)
   // Only the processors of Emmett 0.43 have this method, and they compare checkpoints as text.
   const positions = 'whenProcessed' in processor ? 'string' : given
   const report = (error: unknown, isPrivate = decrypts(store)): void =>
     warnOfFailure(`The processor '${id}' stopped with an error`, error, isPrivate)
-
-  // Emmett does not reveal whether a projector's read model has survived, and a replay into one that has would count twice.
-  let isStartChecked = resume || processor.type !== 'projector'
-  let hasBegun = false
-  /** Starts the processor, and returns whether its read model may lack the events before the store's checkpoint. */
-  const skipsEvents = async (): Promise<boolean> => {
-    const isAtBeginning = (await driver.start()) === 'BEGINNING'
-    const skips =
-      isAtBeginning && !isStartChecked && ((await store.consumers.get(id))?.position ?? -1) >= 0
-    isStartChecked ||= !skips
-    return !isStartChecked
-  }
 
   /** Closes the consumer while its handler is still running, so that the event stays unfinished and is redelivered. */
   const stopAt = async ({ signal }: Delivery): Promise<void> => {
@@ -96,10 +98,6 @@ export async function runProcessor(
   }
 
   const handle = async (event: RecordedEvent, delivery: Delivery): Promise<void> => {
-    if (!isStartChecked && (await skipsEvents())) {
-      if (hasBegun) report(resumeMissing(processor), false)
-      return stopAt(delivery)
-    }
     const outcome = await driver.deliver(toStored(event, positions), event.position).finally(() => {
       // A projector's read model may have personal data from earlier runs.
       if (decrypts(processor.type === 'projector' ? store : delivery))
@@ -114,21 +112,26 @@ export async function runProcessor(
   }
 
   // A standby starts its processor only when it takes over, because starting may truncate the processor's read model.
-  const isNew = (await store.consumers.get(id)) === undefined
-  const consume = async (): Promise<Consumer> =>
-    store.consume(id, {}, handle, {
+  const startOf = async (): Promise<ConsumerOptions['from']> => {
+    if (startsAfresh) return 'start'
+    const isNew = (await store.consumers.get(id)) === undefined
+    return isNew ? fromOf(processor, await driver.start(), checked.startFrom) : undefined
+  }
+  const consume = async (): Promise<Consumer> => {
+    const ofConsumer = {
       order: 'log',
-      from: isNew ? fromOf(processor, await driver.start(), startFrom) : undefined,
-    })
+      from: await startOf(),
+      [STARTS_AFRESH]: startsAfresh,
+    } as const
+    return store.consume(id, {}, handle, ofConsumer)
+  }
   const consumer = await consume().catch(async (error: unknown) => {
     await driver.close().catch(report)
     throw error
   })
   consumer.stopped.finally(() => driver.close()).catch(report)
   try {
-    isStartChecked ||= isNew && consumer.active
-    if (consumer.active && (await skipsEvents())) throw resumeMissing(processor)
-    hasBegun = true
+    if (consumer.active) await driver.start()
     return consumer
   } catch (error) {
     await consumer.close({ timeoutMs: 0 })

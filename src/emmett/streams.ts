@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Store, type TetralogError, uuidV7 } from '../../index.js'
+import { FIND_HIDDEN, type FindHidden } from '../base/adapter-keys.js'
 import { describe } from '../base/describe.js'
 import { hasCode, invalidArgument, streamHistoryHidden } from '../base/errors.js'
 import { wellFormed } from '../base/validate/text.js'
@@ -44,6 +45,13 @@ function countOf(value: unknown, option: string): number {
 
 const expectedVersionOf = (given: Expectation | undefined): ExpectedVersion =>
   WORDS.get(given) ?? countOf(given, 'expectedStreamVersion') - 1
+
+/** Replaces the advice of `ERR_HISTORY_HIDDEN` with the adapter's options, and returns other errors as they are. */
+function explained(stream: string, error: unknown): unknown {
+  if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) return error
+  const hidden = error as TetralogError<'ERR_HISTORY_HIDDEN'>
+  return streamHistoryHidden(stream, hidden.version, hidden)
+}
 
 export class EmmettStreams {
   readonly #store: Store
@@ -181,7 +189,8 @@ export class EmmettStreams {
   }
 
   /**
-   * Reads events to compute a state. Like `load()`, it rejects if events have expired, unless they are before `from`.
+   * Reads events to compute a state. Like `load()`, it rejects if events that states need have expired, unless they are
+   * outside the range.
    */
   async aggregate(
     stream: string,
@@ -189,46 +198,39 @@ export class EmmettStreams {
     onEvent: (event: AnyStored) => void,
   ): Promise<StreamState> {
     const { from, to, maxCount, expectedStreamVersion, schema } = options ?? {}
+    const { facts, partial = false } = this.#options
+    // `load()` cannot read a range.
     if (from !== undefined || to !== undefined || maxCount !== undefined) {
-      // `load()` cannot read a range, so here it serves only to find out whether a gap is due to expiry.
-      return this.read(stream, options, onEvent, (first) =>
-        this.#load(stream, () => {}).catch((error: TetralogError<'ERR_HISTORY_HIDDEN'>) => {
-          if (!hasCode(error, 'ERR_HISTORY_HIDDEN') || error.version >= first) throw error
-        }),
-      )
+      const onRange = async (after: number, asOf: number | undefined): Promise<void> => {
+        const findHidden: FindHidden = Object(this.#store)[FIND_HIDDEN]
+        const hidden = await findHidden.call(this.#store, stream, facts, after, asOf)
+        if (hidden !== undefined) throw explained(stream, hidden)
+      }
+      return this.read(stream, options, onEvent, facts, partial ? undefined : onRange)
     }
-    const version = await this.#load(stream, (event) =>
-      onEvent(converted(toStored(event, this.#positions), schema?.versioning?.upcast)),
-    )
+    const fold = {
+      ...(facts && { facts }),
+      initial: () => null,
+      apply: (_: null, event: RecordedEvent) =>
+        void onEvent(converted(toStored(event, this.#positions), schema?.versioning?.upcast)),
+    }
+    const { version } = await this.#store
+      .load(fold, wellFormed(stream, 'entity'), { partial })
+      .catch((error: unknown) => Promise.reject(explained(stream, error)))
     this.#check(stream, version, expectedStreamVersion)
     return { currentStreamVersion: BigInt(version + 1), streamExists: version >= 0 }
   }
 
-  /** Passes all events of a stream to `onEvent`, and returns the version of the last one. */
-  async #load(stream: string, onEvent: (event: RecordedEvent) => void): Promise<number> {
-    const fold = {
-      initial: () => null,
-      apply: (_: null, event: RecordedEvent) => void onEvent(event),
-    }
-    const { version } = await this.#store
-      .load(fold, wellFormed(stream, 'entity'))
-      .catch((error: unknown) => {
-        if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
-        const hidden = error as TetralogError<'ERR_HISTORY_HIDDEN'>
-        throw streamHistoryHidden(stream, hidden.version, hidden)
-      })
-    return version
-  }
-
   /**
-   * Reads a range of a stream. If the range has a gap, or the stream has no events, `onGap` is called with the first
-   * version that may be missing.
+   * Reads a range of a stream, and passes on the events with `facts`, or all. Unless the range is empty, `onRange` is then
+   * called with the version before it, and with the position of its end if the read has reached that.
    */
   async read(
     stream: string,
     options: StreamRead<AnyEvent> | undefined,
     onEvent: (event: AnyStored) => void,
-    onGap?: (version: number) => Promise<unknown>,
+    facts?: readonly string[],
+    onRange?: (after: number, asOf: number | undefined) => Promise<void>,
   ): Promise<StreamState> {
     const { from = 1n, to, maxCount, expectedStreamVersion, schema } = options ?? {}
     const window = {
@@ -237,21 +239,24 @@ export class EmmettStreams {
     }
     const end = to === undefined ? Number.POSITIVE_INFINITY : countOf(to, 'to')
     let last = -1
-    let gap: number | undefined
+    let count = 0
+    let endPosition: number | undefined
     reading: for await (const batch of this.#store.stream(stream, window).batches()) {
       for (const event of batch) {
-        const next = Math.max(last + 1, window.from)
-        if (event.version > next && next < end) gap ??= next
-        if (event.version >= end) break reading
+        if (event.version >= end) {
+          endPosition ??= event.position
+          break reading
+        }
         last = event.version
-        onEvent(converted(toStored(event, this.#positions), schema?.versioning?.upcast))
+        if (++count === window.limit || last === end - 1) endPosition = event.position
+        if (facts === undefined || facts.includes(event.fact))
+          onEvent(converted(toStored(event, this.#positions), schema?.versioning?.upcast))
       }
     }
     const hasReachedEnd =
       to === undefined && maxCount === undefined && (last >= 0 || window.from === 0)
     const version = hasReachedEnd ? last : await this.#store.version(stream)
-    if (version < 0) gap = window.from
-    if (gap !== undefined) await onGap?.(gap)
+    if (window.from < end && window.limit !== 0) await onRange?.(window.from - 1, endPosition)
     this.#check(stream, version, expectedStreamVersion)
     // An event that was appended after an empty read must not count as seen.
     const seen = last >= 0 ? last : Math.min(version, window.from - 1)

@@ -114,9 +114,9 @@ export interface ProcessOptions {
    */
   readonly startFrom?: 'BEGINNING' | 'END' | undefined
   /**
-   * Says that a projector's read model survives a restart. Otherwise, a projector without a checkpoint of its own does
-   * not continue from the store's, because its read model may be empty. It is refused, or stops with a warning if it
-   * was on standby. Default: `false`.
+   * Whether a projector's read model survives a restart. Every projector needs this option, and a reactor ignores it.
+   * With `true`, the projector continues from the store's checkpoint. With `false`, it gets all events again when it
+   * starts or first takes over as a standby, which suits one that has `truncateOnStart` or keeps its model in memory.
    */
   readonly resume?: boolean | undefined
 }
@@ -165,10 +165,11 @@ export interface EmmettStore<Position = bigint> {
     options?: StreamRead<E, Old>,
   ): Promise<StreamState & { events: Stored<E, Position>[] }>
   /**
-   * Computes a state from the events of a stream.
+   * Computes a state from the events of a stream, or from those of {@link EmmettStoreOptions.facts}. Like a fold, it
+   * makes retention rules keep those events, unless it reads only a range or the store has `partial`.
    *
-   * @throws {TetralogError} ERR_HISTORY_HIDDEN, like `Store.load()`, if events from `read.from` onwards have expired or
-   *   were lost to damage.
+   * @throws {TetralogError} ERR_HISTORY_HIDDEN, like `Store.load()`, if such events from `read.from` onwards have expired
+   *   or were lost to damage, unless {@link EmmettStoreOptions.partial} is set.
    */
   aggregateStream<S, E extends EmmettEvent, Old extends EmmettEvent = E>(
     stream: string,
@@ -187,7 +188,7 @@ export interface EmmettStore<Position = bigint> {
    * @throws {TetralogError} ERR_INVALID_ARGUMENT if the processor needs one of the {@link ProcessOptions}.
    */
   process(processor: Processor, options: ProcessOptions): Promise<Consumer>
-  /** Runs a processor with the default options. */
+  /** Runs a reactor that has run before, or that has a start of its own. */
   process(processor: Processor): Promise<Consumer>
 }
 
@@ -200,6 +201,16 @@ export interface EmmettStoreOptions<Position = bigint> {
    * conflict is an `Error` with the code ERR_WRONG_EXPECTED_VERSION, which Emmett itself recognises.
    */
   readonly conflict?: (new (current: bigint, expected: Expectation) => Error) | undefined
+  /**
+   * The event types that states need. `aggregateStream()` passes only these to `evolve`, and retention rules may expire
+   * the others. It does not affect `readStream()` or processors. Default: all.
+   */
+  readonly facts?: readonly string[] | undefined
+  /**
+   * Makes `aggregateStream()` compute a state from the remaining events if others have expired or were lost. It then
+   * keeps no events from expiring. Default: `false`.
+   */
+  readonly partial?: boolean | undefined
   /**
    * `onAfterCommit` is called with the events of each append, and is awaited. If it throws, the append still succeeds,
    * and the warning TETRALOG_HANDLER_FAILED is raised.

@@ -12,6 +12,7 @@
 //
 // docs/internals/consumers.md follows one failed event through these files.
 
+import { STARTS_AFRESH } from '../../base/adapter-keys.js'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { pid } from '../../base/platform.js'
@@ -68,7 +69,18 @@ export async function consume(
       session.isRemote && resolved !== undefined ? await pinnedStart(context, resolved) : resolved
     if (match === undefined) refuseWithoutFilter(name, await readRecord(context.state, name))
     const owner = newOwner()
-    const job = { context, name, filters, handler, newestDelivery, options, start, owner }
+    const startsAfresh = Object(rawOptions)[STARTS_AFRESH] === true
+    const job = {
+      context,
+      name,
+      filters,
+      handler,
+      newestDelivery,
+      options,
+      start,
+      startsAfresh,
+      owner,
+    }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)
   } catch (error) {
     onEnd()

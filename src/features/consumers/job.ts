@@ -17,6 +17,8 @@ export interface Job {
   readonly pull?: PullRecord
   /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */
   readonly start: FollowStart | undefined
+  /** Whether the run begins at `start` even if the consumer exists. */
+  readonly startsAfresh?: boolean
   readonly owner: Owner
 }
 

@@ -46,6 +46,7 @@ export class OwnedConsumer implements Consumer {
   /** The handlers of the last run that was given up. They may still be running, and `close()` limits their time too. */
   #leftHandlers: RunningHandlers | undefined
   #standby: Standby | undefined
+  #hasRun = false
   /** Set once `consume()` has resolved. It takes the consumer out of the store's shutdown. */
   #unregister: (() => void) | undefined
 
@@ -116,10 +117,14 @@ export class OwnedConsumer implements Consumer {
 
   async #prepare(lost: AbortSignal): Promise<() => LogConsumer> {
     const job = this.#job
-    const prepared = await prepare(job, this.#unregister === undefined, this.#standby, lost)
+    const ofRun = this.#hasRun ? { ...job, startsAfresh: false } : job
+    const prepared = await prepare(ofRun, this.#unregister === undefined, this.#standby, lost)
     this.#standby = undefined
     const runnerOf = (consumer: LogConsumer) => new HandlerRunner(consumer, job, prepared)
-    return () => new LogConsumer(prepared.state, job.options, runnerOf)
+    return () => {
+      this.#hasRun = true
+      return new LogConsumer(prepared.state, job.options, runnerOf)
+    }
   }
 
   async #standBy(): Promise<void> {

@@ -69,7 +69,7 @@ export async function prepare(
   const { context, name, filters, pull, options, owner } = job
   const { session, writer, time } = context
   const { order, due, concurrency } = options
-  const stored = await readRecord(context.state, name)
+  const stored = job.startsAfresh ? await afresh(job) : await readRecord(context.state, name)
   const start = stored?.after ?? startOfNew(name, job.start)
   await checkStart(context, start)
   const after = stored?.after ?? (await checkpointOf(context, start))
@@ -126,6 +126,12 @@ export async function prepare(
     finished,
     earlier: stored?.leasing && { ...stored.leasing, leases: kept?.leasing?.leases ?? [] },
   }
+}
+
+/** Returns the record that a reset to the job's start would leave. Its new `since` invalidates all waiting keys. */
+async function afresh({ context, name, filters, options, start }: Job): Promise<ConsumerRecord> {
+  const after = await checkpointOf(context, startOfNew(name, start))
+  return { after, order: options.order, filters, since: randomUUID() }
 }
 
 /** Marks for removal the queue pages that an interrupted save or other options have left unused. */

@@ -1,0 +1,19 @@
+// The keys of what a store offers only to 'tetralog/emmett', which is a separate entry.
+import type { TetralogError } from './errors.js'
+
+/** An option of `consume()`. If it is true, the first run in this process starts at `from`, whatever was saved. */
+export const STARTS_AFRESH = Symbol.for('tetralog.startsAfresh')
+
+/** The key of the store's hidden method of the type `FindHidden`. */
+export const FIND_HIDDEN = Symbol.for('tetralog.findHidden')
+
+/**
+ * Returns the error with which a fold would reject if it needed an entity's events after the version `after`, up to the
+ * position `asOf`. Unlike a load, it reads no events and holds none.
+ */
+export type FindHidden = (
+  entity: string,
+  facts: readonly string[] | undefined,
+  after: number,
+  asOf: number | undefined,
+) => Promise<TetralogError | undefined>
