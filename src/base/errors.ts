@@ -269,7 +269,7 @@ export function historyHidden(entity: string, version: number): TetralogError {
 export function queryHistoryHidden(isCertain: boolean): TetralogError {
   const message = isCertain
     ? 'Events that the fold needs have expired: pass partial: true to make the state from the remaining events.'
-    : "Expired events that the fold may need were purged, and only their facts and full entity names can still rule them out. List the fold's facts, or name them in each filter. If it does need those events, pass partial: true to make the state from the remaining ones."
+    : "Expired events that the fold may need were purged, and little but their facts can still rule them out. List the fold's facts, or name them in each filter. If it does need those events, pass partial: true to make the state from the remaining ones."
   return coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 })
 }
 

@@ -15,7 +15,7 @@ const byStore = new WeakMap<StoreContext, { stamp: Stamp; known: Map<string, boo
 
 /**
  * Returns `certain` if expired events in a range match the filters, and `possible` if purged ones may. Only the fact of a
- * purged event is known, and whether it belongs to an entity that is named in full.
+ * purged event is known, the kinds of entity that its rule names, and whether it belongs to an entity that is named in full.
  */
 export async function expiredMatches(
   context: StoreContext,

@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
-use super::expiry_rule::{ExpiryRule, StateNeeds};
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::fs::wait_policy;
 use crate::index::{EntityEntry, LOST, Part};
-use crate::log::View;
+use crate::log::{ExpiryRule, StateNeeds, View};
 use crate::positions::Positions;
 
 /// Events of an entity that are checked in one batch.

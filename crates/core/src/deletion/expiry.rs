@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
-use super::expiry_rule::{ExpiredFacts, ExpiryRule, StateNeeds};
 use crate::change::Precondition;
 use crate::error::{Error, Result};
 use crate::filter::{Filter, Pattern};
@@ -18,7 +17,7 @@ use crate::format::state::StateKind;
 use crate::format::tombstone::Removal;
 use crate::host::random_uuid;
 use crate::index::name_hash;
-use crate::log::View;
+use crate::log::{ExpiredFacts, ExpiryRule, StateNeeds, View};
 use crate::positions::Positions;
 use crate::query::{ReadSpec, Subject, matching};
 use crate::raw::{RawStore, nothing};
@@ -454,6 +453,7 @@ impl Expiry {
         let Retention { name, behind_snapshot, .. } = &self.rule;
         ExpiryRule {
             name,
+            kinds: ExpiryRule::kinds_of(&self.filters),
             expired_facts: Some(expired_facts),
             snapshot: behind_snapshot.as_deref(),
         }

@@ -14,6 +14,7 @@ mod damage;
 mod deletion_copy;
 mod durable;
 mod end;
+mod expiry_rule;
 mod found;
 mod identity;
 mod layout;
@@ -37,6 +38,8 @@ pub(crate) use deletion_copy::{
 };
 pub(crate) use durable::SyncTracker;
 pub(crate) use end::{End, LogPoint};
+pub use expiry_rule::StateNeeds;
+pub(crate) use expiry_rule::{ExpiredFacts, ExpiryRule};
 pub(crate) use found::{FoundRecord, RecordPrefix, outline_of, record_of, with_lost_position};
 pub(crate) use identity::made_at_ms;
 pub use identity::{Identity, IdentityMatch};

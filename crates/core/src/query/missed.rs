@@ -8,17 +8,46 @@ use super::hit::matches_at;
 use super::matching::may_match;
 use crate::error::Result;
 use crate::filter::{Filter, admits};
-use crate::log::View;
+use crate::log::{ExpiryRule, View};
 use crate::positions::Positions;
 
 /// The events in a range that match any of the filters and are hidden only by retention rules. For purged
-/// events, only the entity and the fact are known, so only those are matched.
+/// events, only the entity, its kind and the fact are known, so only those are matched.
 pub(crate) fn missed(view: &View, filters: &[Filter], range: &Range<u64>) -> Result<Positions> {
     let tombstones = view.tombstones();
     if tombstones.expired.is_empty() {
         return Ok(Positions::default());
     }
-    let found = may_match(view, filters, &tombstones.expired, range)?;
+    let mut found = may_match(view, filters, &tombstones.expired, range)?;
+    if found.is_empty() {
+        return Ok(found);
+    }
+    let mut missed = Positions::default();
+    for (rule, events) in tombstones.expired_by() {
+        let rule = ExpiryRule::parse(rule);
+        if filters.iter().all(|filter| rule.may_overlap(filter)) {
+            continue;
+        }
+        let own = found.common(events);
+        found.remove(&own);
+        let rest: Vec<Filter> =
+            filters.iter().filter(|filter| rule.may_overlap(filter)).cloned().collect();
+        if !rest.is_empty() {
+            missed.add(&among(view, &rest, &may_match(view, &rest, &own, range)?, range)?);
+        }
+    }
+    missed.add(&among(view, filters, &found, range)?);
+    Ok(missed)
+}
+
+/// Narrows down `found`, the expired events that the indexes cannot rule out.
+fn among(
+    view: &View,
+    filters: &[Filter],
+    found: &Positions,
+    range: &Range<u64>,
+) -> Result<Positions> {
+    let tombstones = view.tombstones();
     let is_known_by_index =
         !filters.iter().any(|filter| filter.reads_content() || filter.clock.is_some());
     let names_facts = filters.iter().any(|filter| filter.fact.is_some());

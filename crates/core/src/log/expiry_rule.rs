@@ -2,7 +2,7 @@
 //! events. The description is stored in the tombstone, so it survives changes to the rule and the
 //! loss of `state/`.
 
-use crate::filter::Filter;
+use crate::filter::{Filter, Pattern};
 
 /// Separates the parts of the encoded rule. Only the rule's name may contain it.
 const MARK: char = '\0';
@@ -12,7 +12,9 @@ const HISTORIES: &str = "histories";
 const FACT: char = '\u{1}';
 /// Begins the name of a snapshot, which may be empty.
 const SNAPSHOT: char = '=';
-/// Maximum size of the list of facts. A longer list is left out, which means "any fact".
+/// Ends a kind of entity, such as `order:`.
+const KIND_END: char = ':';
+/// Maximum size of the list of facts, or of kinds. A longer list is left out, which means "any".
 const LIST_MAX_BYTES: usize = 1000;
 
 /// The facts whose events a rule expires.
@@ -27,7 +29,7 @@ pub(crate) enum ExpiredFacts {
 
 impl ExpiredFacts {
     /// The facts that `filters` select. Either all of the filters name facts, or none does.
-    pub(super) fn by(filters: &[Filter]) -> Self {
+    pub(crate) fn by(filters: &[Filter]) -> Self {
         if filters.iter().any(|filter| filter.fact.is_none()) {
             return Self::Histories;
         }
@@ -65,6 +67,8 @@ impl ExpiredFacts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ExpiryRule<'a> {
     pub(crate) name: &'a str,
+    /// Each expired entity's name begins with one of these. Empty if that is unknown.
+    pub(crate) kinds: Vec<&'a str>,
     /// `None` in tombstones of older releases, which recorded only the name.
     pub(crate) expired_facts: Option<ExpiredFacts>,
     /// The name of the snapshot behind which the rule hides events.
@@ -74,21 +78,58 @@ pub(crate) struct ExpiryRule<'a> {
 impl<'a> ExpiryRule<'a> {
     pub(crate) fn parse(text: &'a str) -> Self {
         let mut parts = text.rsplitn(3, MARK);
-        let (snapshot, expired_facts, name) = (parts.next(), parts.next(), parts.next());
-        match (name, expired_facts.and_then(ExpiredFacts::parse), snapshot) {
-            (Some(name), Some(expired_facts), Some(snapshot)) => {
-                let snapshot = snapshot.strip_prefix(SNAPSHOT);
-                Self { name, expired_facts: Some(expired_facts), snapshot }
-            }
-            _ => Self { name: text, expired_facts: None, snapshot: None },
+        let (snapshot, selected, name) = (parts.next(), parts.next().unwrap_or(""), parts.next());
+        let head = selected.split(FACT).next().unwrap_or("");
+        let (kinds, facts) = selected.split_at(head.rfind(KIND_END).map_or(0, |at| at + 1));
+        match (name, ExpiredFacts::parse(facts), snapshot) {
+            (Some(name), Some(expired_facts), Some(snapshot)) => Self {
+                name,
+                kinds: kinds.split_inclusive(KIND_END).collect(),
+                expired_facts: Some(expired_facts),
+                snapshot: snapshot.strip_prefix(SNAPSHOT),
+            },
+            _ => Self { name: text, kinds: Vec::new(), expired_facts: None, snapshot: None },
         }
+    }
+
+    /// The kinds of entity that `filters` select, or none if they may select others too.
+    pub(crate) fn kinds_of(filters: &'a [Filter]) -> Vec<&'a str> {
+        let of_filter = |filter: &'a Filter| -> Option<Vec<&'a str>> {
+            filter.entity.as_ref()?.iter().map(kind_of).collect()
+        };
+        let kinds = filters.iter().map(of_filter).collect::<Option<Vec<_>>>();
+        let mut kinds = kinds.unwrap_or_default().concat();
+        kinds.sort_unstable();
+        kinds.dedup();
+        let is_short = kinds.iter().map(|kind| kind.len()).sum::<usize>() <= LIST_MAX_BYTES;
+        if is_short { kinds } else { Vec::new() }
+    }
+
+    /// Whether the rule may have expired an entity that `filter` selects. This can still be
+    /// answered once a compaction has purged the entity's name.
+    pub(crate) fn may_overlap(&self, filter: &Filter) -> bool {
+        let overlaps = |pattern: &Pattern| {
+            let prefix = pattern.prefix();
+            self.kinds.iter().any(|kind| prefix.starts_with(kind) || kind.starts_with(prefix))
+        };
+        self.kinds.is_empty() || filter.entity.as_ref().is_none_or(|all| all.iter().any(overlaps))
     }
 
     pub(crate) fn text(&self) -> String {
         let Some(expired_facts) = &self.expired_facts else { return self.name.to_owned() };
         let snapshot = self.snapshot.map(|name| format!("{SNAPSHOT}{name}")).unwrap_or_default();
-        format!("{}{MARK}{}{MARK}{snapshot}", self.name, expired_facts.text())
+        let kinds = self.kinds.concat();
+        format!("{}{MARK}{kinds}{}{MARK}{snapshot}", self.name, expired_facts.text())
     }
+}
+
+/// The kind of the entities that a pattern selects. A tombstone keeps it for ever, so it must be a
+/// word: a prefix with digits or other signs is more likely to be a person's id.
+fn kind_of(pattern: &Pattern) -> Option<&str> {
+    let prefix = pattern.prefix();
+    let end =
+        prefix.find(|sign: char| !sign.is_ascii_alphabetic() && !matches!(sign, '_' | '-'))?;
+    prefix.get(..=end).filter(|kind| kind.ends_with(KIND_END))
 }
 
 /// The properties of a state that determine which expired events it needs.
@@ -103,7 +144,7 @@ pub struct StateNeeds {
 impl StateNeeds {
     /// Whether the state may need events that a rule expired. A state that lists facts needs only
     /// events with those facts. One that lists none needs all.
-    pub(super) fn may_need(&self, expiry_rule: &ExpiryRule<'_>) -> bool {
+    pub(crate) fn may_need(&self, expiry_rule: &ExpiryRule<'_>) -> bool {
         match (&expiry_rule.expired_facts, &self.facts) {
             (None, _) => !self.unrelated.iter().any(|name| name == expiry_rule.name),
             (Some(ExpiredFacts::Histories), _) | (Some(_), None) => true,
@@ -124,15 +165,31 @@ mod tests {
             ExpiredFacts::Facts(facts.iter().copied().map(str::to_owned).collect())
         };
         for name in ["old", "a\0b", "a\0facts", ""] {
-            for expired_facts in [facts(&[]), facts(&["went", "came ="]), ExpiredFacts::Histories] {
-                for snapshot in [None, Some(""), Some("order"), Some("=")] {
-                    let expiry_rule =
-                        ExpiryRule { name, expired_facts: Some(expired_facts.clone()), snapshot };
-                    assert_eq!(ExpiryRule::parse(&expiry_rule.text()), expiry_rule);
+            for expired_facts in [facts(&[]), facts(&["a:went", "came ="]), ExpiredFacts::Histories]
+            {
+                for snapshot in [None, Some(""), Some("order:"), Some("=")] {
+                    for kinds in [vec![], vec![":", "facts:", "order:"]] {
+                        let expired_facts = Some(expired_facts.clone());
+                        let expiry_rule = ExpiryRule { name, kinds, expired_facts, snapshot };
+                        assert_eq!(ExpiryRule::parse(&expiry_rule.text()), expiry_rule);
+                    }
                 }
             }
-            let by_older_version = ExpiryRule { name, expired_facts: None, snapshot: None };
+            let by_older_version =
+                ExpiryRule { name, kinds: vec![], expired_facts: None, snapshot: None };
             assert_eq!(ExpiryRule::parse(&by_older_version.text()), by_older_version);
+        }
+    }
+
+    #[test]
+    fn kinds_are_known_only_if_every_pattern_begins_with_a_word() {
+        let of = |prefixes: &[&str]| Filter {
+            entity: Some(prefixes.iter().map(|one| Pattern::Prefix((*one).to_owned())).collect()),
+            ..Filter::default()
+        };
+        assert_eq!(ExpiryRule::kinds_of(&[of(&["b:1", "a:"]), of(&["b:"])]), ["a:", "b:"]);
+        for other in [of(&["b"]), of(&["ada@b:"]), of(&["é:"]), Filter::default()] {
+            assert!(ExpiryRule::kinds_of(&[of(&["a:"]), other]).is_empty());
         }
     }
 
