@@ -2,7 +2,7 @@
 import { chmodSync, chownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { Store, type StoreOptions } from '../../index.js'
+import { generateKey, Store, type StoreOptions } from '../../index.js'
 import { run } from '../helpers/child.js'
 import { startCommand } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -98,6 +98,16 @@ test('new files follow a store and its bucket, whatever the umask', async () => 
   for (const one of [data, folder]) chmodAll(one, 0o640, 0o750)
   await withUmask(0o077, () => use({ bucket }))
   for (const one of [data, folder]) expect(modesIn(one)).toEqual([0o040, 0o050])
+})
+
+test('a vault that everybody can read is the same problem, and no outage', async () => {
+  const vault = await openStore(data)
+  const encryption = { keys: generateKey(), vault }
+  const store = await openStore(temporaryFolder(), { encryption })
+  chmodSync(dirname(data), 0o755)
+  chmodAll(data, 0o644, 0o755)
+  const message = expect.stringMatching(/^In the vault: .*chmod -R o=/)
+  expect(await store.problems()).toEqual([{ code: 'FILES_EXPOSED', message }])
 })
 
 test('a store that everybody can read is a problem, and its copies are private', async () => {

@@ -38,7 +38,7 @@ export function nameTaken(name: string, difference: keyof typeof DIFFERENCES): E
 }
 
 export function eventsExpired(name: string): TetralogError {
-  const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to continue without them.`
+  const message = `Events that the tables of '${name}' need have expired, or were lost to damage. Pass partial: true to continue without them. A rebuild then drops the rows that came from them, so back those up first.`
   return coded('ERR_HISTORY_HIDDEN', message, { entity: '', version: -1 })
 }
 

@@ -82,7 +82,10 @@ export async function outdatedTables(
   const record = (await within(PROBLEMS_MS, following, saved)) ?? saved
   const found: string[] = []
   const stale = record.tables?.stale
-  if (stale) found.push(`${STALE[stale]}. Raise the projection's revision to rebuild them.`)
+  if (stale)
+    found.push(
+      `${STALE[stale]}. Raise the projection's revision to rebuild them. That drops any rows of expired events, so back those up first.`,
+    )
   if (
     !running &&
     ((await lacksDeletions(context, name, record, positionOf(record.after))) ||

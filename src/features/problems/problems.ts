@@ -61,10 +61,11 @@ export async function vaultProblems(
   })
   try {
     const found = await listProblems(vault)
-    if (found.length === 0) await verify?.()
-    return found.map(({ code, message }) =>
-      code === 'UNKNOWN' ? unknown('vault', `In the vault: ${message}`) : failing(message),
-    )
+    if (found.every(({ code }) => code === 'FILES_EXPOSED')) await verify?.()
+    return found.map(({ code, message }) => {
+      if (code === 'UNKNOWN') return unknown('vault', `In the vault: ${message}`)
+      return code === 'FILES_EXPOSED' ? { ...failing(message), code } : failing(message)
+    })
   } catch (error) {
     return [failing(messageOf(error))]
   }
