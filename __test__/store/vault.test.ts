@@ -282,7 +282,7 @@ describe.each(
       return [(await nodeOf(journal)).store, (await nodeOf(journal)).store]
     },
   }),
-)('a vault that is %s', (_, twoVaults) => {
+)('a vault that is %s', (kind, twoVaults) => {
   test('gives racing processes one key for each subject, and tells all of an erasure', {
     tags: 'slow',
   }, async () => {
@@ -304,7 +304,8 @@ describe.each(
     }
     expect(await vaults[0]?.all().count()).toBe(20)
     await one.rewrap()
-    expect(await one.erase(subjects.slice(1))).toEqual(erasure(19, 'undeclared'))
+    const copies = kind === 'a node' ? (['journal'] as const) : []
+    expect(await one.erase(subjects.slice(1))).toEqual(erasure(19, 'undeclared', ...copies))
     await vi.waitFor(async () => {
       expect(payloads(await two.all().toArray()).filter(Boolean)).toEqual(['s0', 's0'])
     }, 20_000)
