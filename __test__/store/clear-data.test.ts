@@ -102,6 +102,35 @@ describe('a clear fact', () => {
       await expect(store.append(eventOf(fact))).rejects.toThrow(UNDECLARED)
   })
 
+  test.each([
+    ['hidden', false],
+    ['purged', true],
+  ])('is any whose events are all %s, if a consumer or a rule has named it', async (_, purges) => {
+    const open = await releases()
+    const before = await open()
+    await before.append(['job', 'measured', 'user.seen'].map((fact) => eventOf(fact)))
+    const rule = { name: 'old', match: { fact: 'measured' }, maxAgeMs: 1 }
+    const expire = () => before.retention.set(rule).then(() => before.all().count())
+    await expect.poll(expire).toBe(2)
+    await before.retention.delete('old')
+    const match = { fact: ['job', { glob: 'user.*' }] }
+    await before.consumers.create('worker', match, { from: 'now' })
+    await before.delete(match)
+    if (purges) await before.compact()
+    const store = await open(PERSONAL)
+    await store.append([eventOf('job'), eventOf('measured')])
+    await expect(store.append(eventOf('user.moved'))).rejects.toThrow(UNDECLARED)
+  })
+
+  test('is none that a consumer names, but that was never stored', async () => {
+    const open = await releases()
+    const before = await open()
+    await before.consumers.create('mailer', { fact: 'emailChanged' }, { from: 'now' })
+    await before.append(eventOf('paid'))
+    await before.delete('ada')
+    await expect((await open(PERSONAL)).append(eventOf('emailChanged'))).rejects.toThrow(UNDECLARED)
+  })
+
   test("that nobody has declared keeps an erasure of its entity's subject incomplete", async () => {
     allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
@@ -153,6 +182,33 @@ describe('the tags of a personal fact', () => {
     await (await open(PERSONAL)).append(tagged('any'))
     const store = await open({ registered: { subject: 'entity', clearTags: [] } })
     await expect(store.append(tagged('any'))).rejects.toThrow(TAG)
+  })
+})
+
+describe('the tags of an event with encrypt', () => {
+  const secret = (fact: string) =>
+    eventOf(fact, { encrypt: { subject: 'ada' }, tags: ['email:ada@example.org'] })
+
+  test('are refused with the line to write, unless its fact is declared', async () => {
+    const open = await releases()
+    const error = await (await open(PERSONAL)).append(secret('noted')).catch(String)
+    expect(error).toMatch(TAG)
+    expect(error).toContain("encryption.personal.noted = { subject: 'entity', clearTags: [")
+    expect(error).not.toContain('example')
+    await expect(
+      (await open({})).import([{ ...secret('noted'), id: crypto.randomUUID() }]),
+    ).rejects.toThrow(TAG)
+    const noted = { subject: 'entity', clearTags: ['email:*'] }
+    const store = await open({ noted }, { clear: ['paid'] })
+    expect(await store.append([secret('noted'), secret('paid')])).toMatchObject({ count: 2 })
+  })
+
+  test('are accepted if its fact had tags before the declaration', async () => {
+    const open = await releases()
+    await (await open({})).append([secret('noted'), { ...secret('untagged'), tags: [] }])
+    const store = await open(PERSONAL)
+    await store.append(secret('noted'))
+    await expect(store.append(secret('untagged'))).rejects.toThrow(TAG)
   })
 })
 

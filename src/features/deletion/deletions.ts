@@ -4,6 +4,7 @@ import { readUuid } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { type DecodedBatch, listHeader } from '../../log/read/batch.js'
 import { PlainReading } from '../../log/read/reading.js'
+import type { Session } from '../../log/read/session.js'
 import { deletionsSpec } from '../../log/read/spec.js'
 import { DELETION_KIND, DELETION_ROW, LIST } from '../../native/layouts.js'
 import type { Deletion, Reading } from '../../types/index.js'
@@ -19,17 +20,37 @@ export function deletionReading(context: StoreContext): Reading<Deletion> {
     limit: undefined,
     signal: undefined,
     spec: deletionsSpec,
-    decode: decodeDeletions,
+    decode: (bytes: Uint8Array) => decodeDeletions(bytes),
     prepare: (deletions: readonly Deletion[]) => addAuthors(context, deletions),
   }
   return new PlainReading(request, () => ({ of: 'deletions' }))
+}
+
+/** Lists the facts that retention rules have named when they expired events, even if those rules are gone. */
+export async function expiredFacts(session: Session): Promise<string[]> {
+  const facts = new Set<string>()
+  const onRule = (text: string): void => {
+    for (const fact of text.split('\0').at(-2)?.split('\x01').slice(1) ?? []) facts.add(fact)
+  }
+  const request = {
+    session,
+    limit: undefined,
+    signal: undefined,
+    spec: deletionsSpec,
+    decode: (bytes: Uint8Array) => decodeDeletions(bytes, onRule),
+  }
+  await new PlainReading(request, () => ({ of: 'deletions' })).toArray()
+  return [...facts]
 }
 
 const ALL_TAGS = 2 ** 32 - 1
 
 type Extent = Pick<Deletion, 'firstPosition' | 'lastPosition' | 'members' | 'tags' | 'rule'>
 
-function decodeDeletions(bytes: Uint8Array): DecodedBatch<Deletion> {
+/** Receives the whole text of a rule in a tombstone, which docs/format.md describes. */
+type RuleListener = (text: string) => void
+
+function decodeDeletions(bytes: Uint8Array, onRule?: RuleListener): DecodedBatch<Deletion> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const header = listHeader(view)
   const extents = new Extents(bytes, LIST.bytes + header.count * DELETION_ROW.bytes)
@@ -44,7 +65,7 @@ function decodeDeletions(bytes: Uint8Array): DecodedBatch<Deletion> {
       entities: view.getFloat64(at + DELETION_ROW.entities, true),
       at: new Date(Math.floor(view.getFloat64(at + DELETION_ROW.recordedUs, true) / 1000)),
       compacted: view.getFloat64(at + DELETION_ROW.compacted, true) !== 0,
-      ...extents.next(kind),
+      ...extents.next(kind, onRule),
     }
   })
   return { ...header, items: (from, to) => deletions.slice(from, to) }
@@ -60,11 +81,12 @@ class Extents {
     this.#at = at
   }
 
-  next(kind: Deletion['kind']): Extent {
+  next(kind: Deletion['kind'], onRule: RuleListener | undefined): Extent {
     const firstPosition = this.#take(8).readDoubleLE()
     const lastPosition = this.#take(8).readDoubleLE()
     const tags = this.#count()
     const names = Array.from({ length: this.#count() }, () => this.#take(this.#count()).toString())
+    if (kind === 'retention') onRule?.(names.join())
     return {
       ...(firstPosition >= 0 && { firstPosition, lastPosition }),
       // Strip the two parts that the engine appends to a rule's name, each after a NUL.

@@ -101,7 +101,10 @@ export class DeclarationRecord {
     const record = async (): Promise<number> => {
       if (session.closed || !lacksStored()) task.stop()
       else
-        await this.declare({ facts: {}, stored: await findStoredInClear(session, this.#history) })
+        await this.declare({
+          facts: {},
+          stored: await findStoredInClear(this.#context(), this.#history),
+        })
       return Number.POSITIVE_INFINITY
     }
     await record().catch((error: unknown) => void task.run(record, task.failed(error)))

@@ -55,7 +55,7 @@ export async function recordOwnDeclaration(
   let stored: StoredInClear | undefined
   const findStored = async (): Promise<void> => {
     if (!lacksStored()) return
-    stored ??= await findStoredInClear(session, declarations.history, own)
+    stored ??= await findStoredInClear(store, declarations.history, own)
     declarations.setFound(stored)
   }
   // A store whose events cannot be read must still record the rest. The failure is reported below.

@@ -1,6 +1,8 @@
 // Finds what a store already has in the clear when it gets its declaration of personal data. That counts as declared, so
 // that a running service is refused only what is new.
 
+import { fromNative } from '../../base/errors.js'
+import type { StoreContext } from '../../log/context.js'
 import { isOwnTag, type StoredInClear } from '../../log/personal/read/clear-data.js'
 import type { DeclarationHistory } from '../../log/personal/read/declaration-history.js'
 import type { Declarations } from '../../log/personal/read/declarations.js'
@@ -8,6 +10,10 @@ import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { newestPosition } from '../../log/read/session.js'
+import { querySpec } from '../../log/read/spec.js'
+import { ruleRecords } from '../../log/state/rule-records.js'
+import { listRecords } from '../consumers/state/records.js'
+import { expiredFacts } from '../deletion/deletions.js'
 
 /** A program that generates the names of its facts has to declare their prefix. */
 const MAX_FACTS = 1000
@@ -17,27 +23,58 @@ const SAMPLE = 10_000
 const NEIGHBOURS = 1000
 
 export async function findStoredInClear(
-  session: Session,
+  context: StoreContext,
   { inForce, isLost }: DeclarationHistory,
   own: Declarations = new Map(),
 ): Promise<StoredInClear> {
+  const { session } = context
   const stored = { facts: [] as string[], tagged: [] as string[] }
-  for (const fact of await factsOf(session)) {
+  const visible = await factsOf(session)
+  for (const fact of visible) {
     const isPersonal = own.has(fact) || inForce.has(fact)
     const window = { backwards: true, decrypt: false, limit: SAMPLE }
     let [isClear, isTagged] = [false, false]
     for await (const event of new LogQuery(session, [{ fact: [fact] }], window)) {
       const isEncrypted = event.subject !== undefined
+      isTagged ||= (isPersonal || isEncrypted) && event.tags.some(isOwnTag)
       // The lost declaration may have had this fact, whose older events are plaintext all the same.
       if (isLost && isEncrypted && !isPersonal) break
       isClear ||= !isEncrypted && event.bytes().length > 0
-      isTagged ||= isPersonal && event.tags.some(isOwnTag)
-      if (isClear && isTagged === isPersonal) break
+      if (isClear && (isTagged || !isPersonal)) break
     }
     if (isClear) stored.facts.push(fact)
     if (isTagged) stored.tagged.push(fact)
   }
+  // Removed events cannot be read, so after a loss nothing shows that their facts were not personal.
+  if (isLost || context.isLimited) return stored
+  const known = new Set([...visible, ...own.keys(), ...inForce.keys()])
+  const removed = (await removedFactsOf(context)).filter((fact) => !known.has(fact))
+  stored.facts.push(...removed.slice(0, MAX_FACTS - visible.length))
   return stored
+}
+
+/**
+ * Lists the facts that may have had events which are deleted or expired, as in a queue that is empty. Such events cannot be
+ * read, so the names come from what has expired or consumed them. A pattern does not count, because it would admit new facts.
+ */
+async function removedFactsOf({ session, state }: StoreContext): Promise<string[]> {
+  const { native } = session
+  if (native.deletionEpoch === 0 && !native.hasExpired) return []
+  const filters = (await ruleRecords(session, state).readable()).flatMap(({ match }) => match)
+  for await (const [, record] of listRecords(state)) filters.push(...record.filters)
+  const named = [...filters.flatMap(({ fact = [] }) => fact), ...(await expiredFacts(session))]
+  const removed: string[] = []
+  for (const fact of new Set(named)) {
+    if (typeof fact !== 'string') continue
+    const spec = () => querySpec([{ fact: [fact] }], {}, undefined)
+    try {
+      if ((await native.mayHaveExpired(spec())) || (await native.isChangedSince(spec(), 0)))
+        removed.push(fact)
+    } catch (error) {
+      throw fromNative(error)
+    }
+  }
+  return removed
 }
 
 /** Lists the facts of a store, the most recently used first. Counting needs only the indexes, so most events are not read. */

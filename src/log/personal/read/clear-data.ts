@@ -1,5 +1,5 @@
 // Decides what a store with personal data may keep in the clear: the payloads of which facts, and which tags of its
-// personal facts. Everything else is refused, because an erasure would not reach it.
+// encrypted events. Everything else is refused, because an erasure would not reach it.
 
 import { describe } from '../../../base/describe.js'
 import { CodedError, invalidArgument } from '../../../base/errors.js'
@@ -13,7 +13,7 @@ import type { DeclaredFact } from './declarations.js'
 export interface StoredInClear {
   /** The facts with plaintext payloads. */
   readonly facts: readonly string[]
-  /** The personal facts with tags. */
+  /** The facts with tags that are personal, or have encrypted events. */
   readonly tagged: readonly string[]
 }
 
@@ -100,10 +100,25 @@ export class ClearData {
     if (nth < 0) return
     throw invalidArgument(
       `${argument.argument}.tags[${nth}]`,
-      `would survive an erasure, because tags are never encrypted. If it is personal, put it in a searchable field of the payload. If not, list it or its prefix in ${memberPath('encryption.personal', [fact])}, as in clearTags: ['order:*']`,
+      `${TAG_SURVIVES} If not, list it or its prefix in ${memberPath('encryption.personal', [fact])}, as in clearTags: ['order:*']`,
+    )
+  }
+
+  /** Like `checkTags()`, for an encrypted event whose fact is not personal. Those of a clear fact are not checked. */
+  checkUndeclaredTags(fact: string, tags: unknown, argument: { readonly argument: string }): void {
+    if (!Array.isArray(tags) || this.allows(fact) || this.#tagged.has(fact)) return
+    const nth = tags.findIndex((tag) => typeof tag === 'string' && isOwnTag(tag))
+    if (nth < 0) return
+    if (this.#isLost) throw declarationLost(fact)
+    throw invalidArgument(
+      `${argument.argument}.tags[${nth}]`,
+      `${TAG_SURVIVES} If not, declare the fact with its subject and its tags, as in ${memberPath('encryption.personal', [fact])} = { subject: 'entity', clearTags: ['order:*'] }`,
     )
   }
 }
+
+const TAG_SURVIVES =
+  'would survive an erasure, because tags are never encrypted. If it is personal, put it in a searchable field of the payload.'
 
 /** Whether a tag comes from the program, and not from the store. */
 export const isOwnTag = (tag: string): boolean => !isIndexTag(tag) && tag !== ERASURE_TAG
