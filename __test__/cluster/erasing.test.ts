@@ -52,3 +52,16 @@ test("the store's journal is reported only while it may have purged plaintext", 
   await prune(store, erased.until, async () => {})
   expect(await store.erase('ada')).toEqual(erasure(0))
 })
+
+test("the store's journal is reported while it has a snapshot that the program has removed", async () => {
+  const encryption = { keys, vault: await memoryVault(), personal }
+  const { store } = await nodeOf(new MemoryJournal(), { encryption } as never)
+  await store.append([registered('ada', 'a'), registered('bob', 'b')])
+  await store.snapshots.save('ada', { version: 0, state: { email: 'a' } })
+  await store.snapshots.delete('ada')
+  expect(await store.erase('bob')).toEqual(erasure(1))
+  const erased = await store.erase('ada')
+  expect(erased).toEqual(WAITING)
+  await prune(store, erased.until, async () => {})
+  expect(await store.erase('ada')).toEqual(erasure(0))
+})

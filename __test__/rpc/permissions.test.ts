@@ -30,12 +30,12 @@ const TABLE: Record<Permission, string> = {
     catchUp cluster savedPlace writerStats writerProblems deleteDryRun refuseLostState mayOwnPurged readTableChanges awaitConsumer getConsumer
     flushConsumer readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
-    readEncryptedRanges readUnpurged readSetAside journalUntil checkErasure`,
+    readEncryptedRanges readUnpurged readSetAside journalUntil copiesUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    noteNeed notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues`,
+    noteNeed notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting noteBucketDeadline`,
+    releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

@@ -2,13 +2,13 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test, vi } from 'vitest'
-import type { Fold, Store } from '../../index.js'
-import { NOTE_BUCKET_DEADLINE } from '../../src/features/encryption/expiring-copies.js'
+import { type Fold, Store } from '../../index.js'
 import { BlindIndexSearch } from '../../src/features/encryption/search.js'
 import { keyOfEntity } from '../../src/log/state/saved-states.js'
 import { contextOf } from '../../src/store.js'
+import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, releases } from '../helpers/encryption.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_STILL_READABLE')
@@ -196,6 +196,7 @@ describe('a bucket', { tags: 'slow' }, () => {
     await purge(detached, true)
     expect(await detached.erase('a')).toEqual(erasure(1, 'bucket'))
     const store = await open(BY_FIELD, { bucket: bucketIn(folder) })
+    await expect.poll(() => store.erase('a'), { timeout: 20_000 }).toEqual(erasure(0))
     await store.compact()
     expect(await store.erase('a')).toEqual(erasure(0))
   })
@@ -224,16 +225,95 @@ describe('a bucket', { tags: 'slow' }, () => {
     await store.delete('c')
     expect(Number((await store.compact()).bucketUntil)).toBeGreaterThan(Number(until))
     for (const subject of ['a', 'b']) expect(await store.erase(subject)).toMatchObject({ until })
-    const { writer } = contextOf(store, 'test')
-    // A writer that has only just started may not have collected the expired restore points.
-    const note = (until: number) => writer.call(NOTE_BUCKET_DEADLINE, { of: ['past'], until })
-    await note(1)
-    expect(await note(Number(until))).toBeGreaterThan(Date.now())
-    const { call } = writer
-    vi.spyOn(writer, 'call').mockImplementation((declared, ...rest) =>
-      declared.name === NOTE_BUCKET_DEADLINE.name ? Promise.resolve(0) : call(declared, ...rest),
-    )
+  })
+
+  const WAITING = { ...erasure(0, 'bucket'), until: expect.any(Date) }
+  const state = { address: 'Lane 1' }
+
+  testOfWriter(
+    'is reported until its restore points are really gone, whatever the clock says',
+    async () => {
+      const { folder, open, purge } = await withPlaintext()
+      const withHistory = (historyMs: number) =>
+        open(BY_FIELD, { bucket: { ...bucketIn(folder), historyMs } })
+      const first = await withHistory(86_400_000)
+      await purge(first, false)
+      await first.erase('a')
+      // This is what a writer finds that was stopped for a month after the erasure.
+      const { state: log } = embeddedContextOf(first)
+      const monthAgo = Buffer.from(String(Date.now() - 30 * 86_400_000))
+      const noteAll = async (to: typeof log, value: Uint8Array) => {
+        for await (const page of to.list('node', 'erasure/'))
+          for (const { name } of page) await to.set('node', name, value, -1)
+      }
+      const { bucket } = embeddedContextOf(first)
+      vi.spyOn(bucket as { keptSince: unknown }, 'keptSince', 'get').mockReturnValue(1)
+      await noteAll(log, monthAgo)
+      const waiting = await first.erase('a')
+      expect(waiting).toEqual(WAITING)
+      expect(Number(waiting.until)).toBeGreaterThan(Date.now())
+      await noteAll(log, Buffer.from(String(Date.now())))
+      expect(await (await withHistory(30 * 86_400_000)).erase('a')).toEqual(WAITING)
+
+      // A later deletion that is not compacted keeps the bucket's purge outstanding.
+      const short = await withHistory(0)
+      await short.append(shipped('b'))
+      await short.compact()
+      await short.delete('b')
+      await expect.poll(() => short.erase('a'), { timeout: 20_000 }).toEqual(erasure(0))
+      const later = await withHistory(86_400_000)
+      await later.upload()
+      expect(await later.erase('a')).toEqual(erasure(0))
+    },
+  )
+
+  test.each<[string, (store: Store) => Promise<unknown>]>([
+    ['deleted', (store) => store.snapshots.delete('a')],
+    ['purged with its entity', (store) => store.delete('a')],
+    [
+      'saved again without the data',
+      async (store) => {
+        await store.delete({ entity: 'a', fact })
+        await store.snapshots.save('a', { version: 1, state: {} })
+      },
+    ],
+  ])("is reported while it has the program's snapshot that was %s", async (_, remove) => {
+    const bucket = bucketIn(temporaryFolder())
+    const store = await (await releases())(BY_ENTITY, { bucket })
+    await store.append([shipped('a'), { entity: 'a', fact: 'visited' }, shipped('b')])
+    await store.snapshots.save('a', { version: 1, state })
+    await store.upload()
+    await remove(store)
+    await store.compact()
+    expect(await store.erase('b')).toEqual(erasure(1))
+    expect(await store.erase('a')).toEqual({ ...WAITING, keys: 1 })
+    await store.compact({ purgeBucket: true })
     expect(await store.erase('a')).toEqual(erasure(0))
+  })
+
+  test.each([
+    ['a subject in the entity', BY_ENTITY],
+    ['a subject in a field', BY_FIELD],
+    ['an undeclared fact', { other: { subject: 'entity' } }],
+  ])('is reported while it has expired plaintext of %s', async (_, personal) => {
+    const { folder, open } = await withPlaintext()
+    const bucket = bucketIn(folder)
+    const store = await open(personal, { bucket })
+    await store.upload()
+    const asOf = new Date()
+    await store.append(shipped('a'))
+    const rule = { name: 'old', match: { fact }, maxAgeMs: 1 }
+    await expect.poll(() => store.retention.set(rule).then(() => store.all().count())).toBe(0)
+    await store.compact()
+    const erase = () => store.erase('a', { allowUnknown: true })
+    await erase()
+    expect(await erase()).toEqual(WAITING)
+    const restored = join(folder, 'restored')
+    await Store.restore(bucket, restored, { asOf })
+    expect(filesWith(restored, 'Lane 1')).not.toEqual([])
+    await store.compact({ purgeBucket: true })
+    expect(await erase()).toEqual(erasure(0))
+    await expect(Store.restore(bucket, join(folder, 'again'), { asOf })).rejects.toThrow()
   })
 
   test('of the vault is reported while it has the key', async () => {

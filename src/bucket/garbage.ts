@@ -17,6 +17,8 @@ export interface Garbage {
   readonly hasIncrement?: (key: string) => boolean
   /** The key of the oldest manifest that stays. */
   readonly oldest?: string
+  /** The time of that manifest's point. */
+  readonly oldestAt?: number
 }
 
 /**
@@ -33,12 +35,12 @@ export async function findGarbage(
   // The increments within one lease are numbered consecutively across its manifests, so one range for each lease is
   // enough.
   const increments = new Map<string, { readonly next: number; readonly end: number }>()
-  let oldest = newest.key
+  let oldest = newest
   try {
     for await (const manifest of history.ancestry(newest)) {
       const { key, next, end = Number.POSITIVE_INFINITY } = manifest
       needed.add(key)
-      oldest = key
+      oldest = manifest
       for (const object of objectsOf(manifest)) needed.add(object.key)
       increments.set(leaseOf(key), { next, end: increments.get(leaseOf(key))?.end ?? end })
       if (historyTime(newest.point) - historyTime(manifest.point) >= historyMs) break
@@ -58,7 +60,8 @@ export async function findGarbage(
   return {
     keys: keys.filter((key) => !needed.has(key) && leaseOf(key) <= own),
     hasIncrement,
-    oldest,
+    oldest: oldest.key,
+    oldestAt: oldest.point.at,
   }
 }
 

@@ -38,6 +38,8 @@ export interface Holder {
 interface InheritedFields {
   /** The time of the last garbage collection. */
   collectedAt: number
+  /** The time of the oldest restore point that the collection has left, by the clock of its writer. */
+  keptSince: number | undefined
   /** The newest point that is known to have been uploaded. The history reaches at least this far. */
   end: RestoredPoint | undefined
   /** Lets one directory override the prefix's objections. `tetralog takeover` sets it, and admission.ts checks it. */
@@ -103,6 +105,7 @@ export async function greatestLease(
     permit: typeof permit === 'string' ? permit : undefined,
     cutTo: typeof given.cutTo === 'number' ? given.cutTo : undefined,
     probed: String(probed),
+    keptSince: typeof given.keptSince === 'number' ? given.keptSince : undefined,
     collectedAt: typeof collectedAt === 'number' ? Math.min(collectedAt, dateNow()) : 0,
   }
 }
@@ -182,8 +185,8 @@ export class HeldLease {
 
   private constructor(bucket: Bucket, holder: Holder, id: string, before: BucketLease | undefined) {
     this.id = id
-    const { collectedAt = 0, end, permit, cutTo } = before ?? {}
-    this.inherited = { collectedAt, end, permit, cutTo }
+    const { collectedAt = 0, keptSince, end, permit, cutTo } = before ?? {}
+    this.inherited = { collectedAt, keptSince, end, permit, cutTo }
     this.#bucket = bucket
     this.#holder = holder
   }

@@ -21,6 +21,8 @@ export interface UploadStatus {
   /** The removal mark as of the last complete purge: see `removalMark()`. Undefined until the lease is held. */
   readonly purgedMark?: string | undefined
   readonly deferred?: DeferredPurge | undefined
+  /** The bucket has no restore point from before this time. */
+  readonly keptSince?: number | undefined
   readonly problem: ErrorData | undefined
   /** Whether `problem` blocks uploads. A lost cold segment or undeleted garbage does not. */
   readonly isBlocked: boolean

@@ -7,14 +7,13 @@ import type { HistoryEnd } from '../log/bucket-backup.js'
 import { DEFAULT_HISTORY_MS } from '../log/restore-points.js'
 import { PrefixCheck, type PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
-import { HistoryClock } from './clock.js'
+import { HistoryClock, timeAt } from './clock.js'
 import { lostObject } from './cold-reads.js'
 import { StoredFiles } from './files.js'
 import {
   type DeferredPurge,
   encodeManifest,
   type HistorySpan,
-  type Manifest,
   objectsOf,
   type Point,
   type RecordedSettings,
@@ -33,6 +32,7 @@ import {
 import { OffloadBatch } from './offloading.js'
 import { type GivenSettings, laterSettings, settingsAfter } from './recorded-settings.js'
 import type { Moment } from './source.js'
+import type { UploadStatus } from './status.js'
 
 /** Matches the name of a log segment that a compaction has rewritten. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/
@@ -209,8 +209,9 @@ export class Tenure {
   }
 
   /** Which removed data the restore points no longer have, and which they lose as they expire. */
-  get purges(): Pick<Manifest, 'purgedMark' | 'deferred'> {
-    return { purgedMark: this.#purgedMark, deferred: this.#deferred }
+  get purges(): Pick<UploadStatus, 'purgedMark' | 'deferred' | 'keptSince'> {
+    const { keptSince } = this.lease.inherited
+    return { purgedMark: this.#purgedMark, deferred: this.#deferred, keptSince }
   }
 
   /** Whether a compaction has rewritten segments that no manifest lists yet, so that a repair could not fetch them. */
@@ -348,9 +349,11 @@ export class Tenure {
     const [historyMs, { warn }] = [this.#historyMs, this.#candidate]
     const { label, server } = this.#bucket
     const hasPurged = purge !== undefined && purge.number === this.#lastPurge
+    const clockOffset = Math.min(dateNow() - timeAt(this.#bucket), 0)
     const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)
     void this.collector.delete(garbage).then(() => {
-      this.lease.inherited.collectedAt = dateNow()
+      const keptSince = (garbage.oldestAt ?? 0) + clockOffset
+      Object.assign(this.lease.inherited, { collectedAt: dateNow(), keptSince })
       if (this.#deferred !== undefined && this.#deferred.manifest <= (garbage.oldest ?? '')) {
         this.#purgedMark = this.#deferred.mark
         this.#deferred = undefined

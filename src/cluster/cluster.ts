@@ -27,7 +27,14 @@ import { randomId } from './items.js'
 import { LEASES, LeaseManager } from './leases.js'
 import { type Members, REPORTS } from './members.js'
 import { Node } from './node.js'
-import { backupProblems, deletedDataUntil, noteBackup, PRUNE_MS, prune } from './pruning.js'
+import {
+  backupProblems,
+  deletedDataUntil,
+  noteBackup,
+  PRUNE_MS,
+  prune,
+  writtenDataUntil,
+} from './pruning.js'
 import { removeReplaced } from './removal.js'
 import { type ChangedValues, Replica, type SavedIndex } from './replica.js'
 import { NodeRequests, REQUESTS } from './requests.js'
@@ -271,6 +278,11 @@ export class Cluster {
   deletedDataUntil(deletionEpoch = this.#context.addon.deletionEpoch): Promise<number | undefined> {
     const { journal } = this.replica.appliedIndex
     return deletedDataUntil(this.#context.state, journal, deletionEpoch, dateNow())
+  }
+
+  writtenDataUntil(time: number): Promise<number | undefined> {
+    const { journal } = this.replica.appliedIndex
+    return writtenDataUntil(this.#context.state, journal, time, dateNow())
   }
 
   requestPurge(): Promise<void> {

@@ -29,6 +29,8 @@ interface PruningRecord {
   readonly backup?: number
   /** The deletion epoch up to which the journal no longer has the deleted events. */
   readonly prunedEpoch?: number
+  /** The time up to which the journal no longer has the entries. */
+  readonly prunedAt?: number
 }
 
 function recordIn(bytes: Uint8Array | undefined, journal: string): PruningRecord {
@@ -94,7 +96,7 @@ export async function prune(
     const needed = samples.slice(Math.max(samples.findLastIndex(isOld), 0))
     return { ...record, ends: [...needed, [now, appliedIndex.n, deletionEpoch]] }
   })
-  const { ends, backup = 0, prunedEpoch = 0 } = recordIn(noted, appliedIndex.journal)
+  const { ends, backup = 0, prunedEpoch = 0, prunedAt = 0 } = recordIn(noted, appliedIndex.journal)
   const copies = [backup]
   for (const [id, report] of reports) {
     if (now - report.at >= FORGET_NODE_MS) await state.set('node', REPORTS + id, undefined, -1)
@@ -104,9 +106,10 @@ export async function prune(
   const below = Math.min(ends.findLast(isOld)?.[1] ?? 0, ...copies)
   if (below <= 1) return
   await journal.prune(below)
-  const epoch = ends.findLast(([, item]) => item <= below)?.[2] ?? 0
-  if (epoch > prunedEpoch)
-    await changeRecord(state, appliedIndex.journal, (record) => ({ ...record, prunedEpoch: epoch }))
+  const [at = 0, , epoch = 0] = ends.findLast(([, item]) => item <= below) ?? []
+  const pruned = { prunedEpoch: Math.max(epoch, prunedEpoch), prunedAt: Math.min(at, now) }
+  if (epoch > prunedEpoch || pruned.prunedAt !== prunedAt)
+    await changeRecord(state, appliedIndex.journal, (record) => ({ ...record, ...pruned }))
 }
 
 /** Returns the problem of a journal whose old entries no backup covers. */
@@ -135,6 +138,24 @@ export async function deletedDataUntil(
   const { ends, prunedEpoch = 0 } = await readRecord(state, journal)
   if (deletionEpoch <= prunedEpoch) return undefined
   const sample = ends.find(([, , epoch = 0]) => epoch >= deletionEpoch)
+  return prunedBy(sample, now)
+}
+
+/** Like `deletedDataUntil()`, for everything that was written before a time. */
+export async function writtenDataUntil(
+  state: StateLog,
+  journal: string,
+  time: number,
+  now: number,
+): Promise<number | undefined> {
+  const { ends, prunedAt = 0 } = await readRecord(state, journal)
+  if (time <= prunedAt) return undefined
+  const sample = ends.find(([at]) => at >= time)
+  return prunedBy(sample, now)
+}
+
+/** Returns the time by which the entries up to a sample are pruned, or those up to the next one. */
+function prunedBy(sample: Sample | undefined, now: number): number {
   const sampledAt = sample?.[0] ?? now + SAMPLE_MS + PRUNE_MS.later
   return Math.max(sampledAt + KEPT_MS, now) + PRUNE_MS.later
 }

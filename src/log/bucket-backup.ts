@@ -29,6 +29,8 @@ export interface BucketBackup {
   readonly isDefaultDurability: boolean
   /** The prefix that the option `movedFrom` names, which no purge reaches. */
   readonly formerUrl: string | undefined
+  /** Garbage collection has deleted all restore points from before this time. */
+  readonly keptSince: number | undefined
   outstandingPurge(): Promise<OutstandingPurge | undefined>
   stats(): UploadStats
   /** Resolves when the bucket has everything that is synced. */

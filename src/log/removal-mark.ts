@@ -1,11 +1,18 @@
 // Computes the removal mark, a string that changes whenever data is removed from the store. If the mark is the same as
 // at the bucket's last purge, no restore point has removed data. See docs/internals/bucket.md.
 import { randomBytes } from '../base/platform.js'
+import { readBucketRecord } from './bucket-record.js'
 import type { WriterContext } from './context.js'
 import type { NewValue } from './writer.js'
 
 /** The engine changes this value whenever it drops values or snapshots that the program has replaced or removed. */
 const DROPPED = 'dropped'
+
+/** Whether restore points or a journal keep what is removed from the store, even if it was opened without its bucket. */
+export const keepsCopies = async ({ info, bucket, directory }: WriterContext): Promise<boolean> =>
+  info.isNode ||
+  bucket !== undefined ||
+  (directory !== undefined && (await readBucketRecord(directory)) !== undefined)
 
 /** The mark of a store from which nothing has been removed. */
 export const NOTHING_REMOVED = '0.0.'

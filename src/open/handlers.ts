@@ -178,7 +178,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(leftovers.PURGE_VALUES, leftovers.purgeValuesHere),
   handle(leftovers.READ_SET_ASIDE, leftovers.setAsideHere),
   handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
-  handle(copies.NOTE_BUCKET_DEADLINE, copies.noteDeadlineHere),
+  handle(copies.NOTE_PLAINTEXT_GONE, copies.notePlaintextGoneHere),
+  handle(copies.COPIES_UNTIL, copies.copiesUntilHere),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

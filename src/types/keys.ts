@@ -169,8 +169,8 @@ export interface ErasureReason {
    * - `'savedStates'`: unencrypted saved states include expired plaintext, or the program has saved them of a subject's entity.
    * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
    * - `'needsCompaction'`: the files of the store or the vault still have removed data.
-   * - `'bucket'`: the bucket of the store or the vault still has purged data.
-   * - `'journal'`: the store's journal may still have purged plaintext, or the vault's journal has the keys.
+   * - `'bucket'`: the bucket of the store or the vault may still have removed data.
+   * - `'journal'`: the store's journal may still have removed plaintext, or the vault's journal has the keys.
    * - `'setAside'`: the folder `damaged/` or `torn/` of the store or the vault has files that may have the data.
    * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
    * - `'deadLetters'`: a dead letter keeps the events in `append` from a consumer.

@@ -98,6 +98,8 @@ export interface Unpurged extends CopyTimes {
   /** Whether the last compaction could not remove some old files. */
   readonly hasFilesLeft: boolean
   readonly bucket: OutstandingPurge['bucket'] | undefined
+  /** Whether the store has a bucket or a journal. */
+  readonly hasCopies: boolean
   /** Whether the writer's options still name a prefix that the backup has left, and that no purge reaches. */
   readonly hasFormerBucket: boolean
 }

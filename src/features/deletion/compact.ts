@@ -9,7 +9,7 @@ import { progressListener } from '../../base/validate/progress.js'
 import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { reportProgress, withProgress } from '../../log/progress-call.js'
-import { removalMark } from '../../log/removal-mark.js'
+import { keepsCopies, removalMark } from '../../log/removal-mark.js'
 import { readStats } from '../../log/stats.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
@@ -185,5 +185,6 @@ export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> 
   const { bucket, bucketUntil } = (await outstandingPurge(context)) ?? {}
   const journalUntil = await context.cluster?.deletedDataUntil()
   const hasFormerBucket = context.bucket?.formerUrl !== undefined
-  return { hasFilesLeft, hasFormerBucket, bucket, bucketUntil, journalUntil }
+  const hasCopies = await keepsCopies(context)
+  return { hasFilesLeft, hasCopies, hasFormerBucket, bucket, bucketUntil, journalUntil }
 }

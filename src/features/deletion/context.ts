@@ -9,6 +9,8 @@ export interface CompactingCluster {
   requestPurge(): Promise<void>
   /** Returns the time until which the journal keeps the data deleted up to an epoch, or undefined if it has none. */
   deletedDataUntil(deletionEpoch?: number): Promise<number | undefined>
+  /** The same for everything that was written before a time. */
+  writtenDataUntil(time: number): Promise<number | undefined>
 }
 
 /**

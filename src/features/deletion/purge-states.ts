@@ -30,6 +30,7 @@ import { finishSaves } from '../folds/saving.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { FilterTerms } from '../snapshots/filter-terms.js'
 import { isOutdated } from '../snapshots/outdated.js'
+import { removalRecord } from '../snapshots/removals.js'
 import { renewStates } from '../snapshots/renewal.js'
 import type { DeletionContext } from './context.js'
 
@@ -105,6 +106,8 @@ export async function removeOutdatedStates(
     if ((await isOutdated(session, head, entity)) || (await isOrphan())) {
       bytes += value.length
       if (dryRun) return
+      if (entity !== undefined && head.madeBy === 'program')
+        await state.commit(await removalRecord(context, entity), [])
       // Compare before removing, because a newer state may have been saved meanwhile.
       if (await state.replace('snapshot', name, value, undefined))
         return removeParts(state, name as StateKey, head.parts)

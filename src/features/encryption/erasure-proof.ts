@@ -11,7 +11,7 @@ import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
 import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
 import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
 import { tablesWithSubjects } from '../external-projections/outdated.js'
-import { JOURNAL_UNTIL, NOTE_BUCKET_DEADLINE } from './expiring-copies.js'
+import { COPIES_UNTIL, JOURNAL_UNTIL, NOTE_PLAINTEXT_GONE } from './expiring-copies.js'
 import type { VaultGate } from './gate.js'
 import { PURGE_VALUES, READ_SET_ASIDE } from './leftovers.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
@@ -49,6 +49,7 @@ export async function proveErasure(
       ofStore === undefined ||
         ofStore.hasFormerBucket ||
         (ofStore.bucket ?? ofStore.journalUntil) !== undefined,
+      ofStore?.hasCopies !== false,
     ),
   )
   if (isSearched) addFindings(reasons, store, search)
@@ -79,19 +80,14 @@ export async function proveErasure(
     )
   await addSetAside(reasons, store, 'store', hadPlaintext(store))
   await addSetAside(reasons, gate.store, 'vault', true)
-  const purgedAt = [...search.purgedPlaintext].reduce(
-    (last, { at }) => Math.max(last, Number(at)),
-    -1,
-  )
   await reasons.check('the restore points and the journals', async () => {
-    if (purgedAt >= 0 && ofStore?.bucket === 'deferred')
-      await addRestorePoints(reasons, store, search, subjects, ofStore.bucketUntil)
-    if (purgedAt >= 0 && ofStore?.journalUntil !== undefined)
-      await addJournal(reasons, store, purgedAt, "The store's journal may have purged plaintext")
+    if (ofStore?.hasCopies && search.hasRemovedPlaintext)
+      await addCopies(reasons, store, search, subjects, ofStore, mayWrite)
     if (ofVault?.journalUntil === undefined) return
     const [mark] = await readEvents(gate.store.session, [position], false)
     const erasedAt = mark ? Number(mark.recordedAt) : dateNow()
-    await addJournal(reasons, gate.store, erasedAt, "The vault's journal has the keys")
+    const until = await gate.store.writer.call(JOURNAL_UNTIL, erasedAt)
+    addJournal(reasons, until, "The vault's journal has the keys")
   })
   const { count, listed } = search.readable
   const { until } = reasons
@@ -243,7 +239,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
   if (own.length > 0)
     reasons.add(
       'savedStates',
-      `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store, with purgeBucket if it has a bucket.`,
+      `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
     )
   // Expired events can no longer be examined, and may all have been encrypted, so these states cause no warning either.
   if (withExpired.size > 0)
@@ -289,7 +285,7 @@ function addUnpurged(
         `The ${name} was compacted without its bucket, which still has the purged data. Open it with the option bucket.`,
       )
   for (const [name, hasData] of [
-    ['store', ofStore?.hasFormerBucket && search.purgedPlaintext.size > 0],
+    ['store', ofStore?.hasFormerBucket && search.hasRemovedPlaintext],
     ['vault', ofVault?.hasFormerBucket],
   ] as const)
     if (hasData)
@@ -306,40 +302,42 @@ function addUnpurged(
     )
 }
 
-/** Adds the restore points, if they may have purged plaintext. */
-async function addRestorePoints(
+/** Adds the store's restore points and its journal, while they may have plaintext that its files no longer have. */
+async function addCopies(
   reasons: Reasons,
-  store: StoreContext,
-  search: ReadableSearch,
+  { session, writer }: StoreContext,
+  { purgedPlaintext, expiredPlaintext, states: { removals } }: ReadableSearch,
   subjects: readonly string[],
-  bucketUntil: number | undefined,
+  ofStore: Unpurged,
+  mayWrite: boolean,
 ): Promise<void> {
-  let until = bucketUntil
-  const mayNote = !store.info.readOnly && (store.permission?.() ?? 'admin') === 'admin'
-  // A deadline holds only if nothing is left in the files, from where it would reach new restore points.
-  if (until !== undefined && mayNote && reasons.all.length === 0) {
-    const of = [
-      stringifyJson([subjects.toSorted(), [...(store.session.personal?.facts ?? [])]]),
-      stringifyJson([...new Set([...search.purgedPlaintext].map(({ id }) => id))]),
-    ]
-    until = await store.writer.call(NOTE_BUCKET_DEADLINE, { of, until })
-    if (until <= dateNow()) return
-  }
-  reasons.add(
-    'bucket',
-    "The store's restore points may still have purged plaintext. Call erase() again when they have expired, or after compact({ purgeBucket: true }).",
-    until,
+  const facts = [...(session.personal?.facts ?? [])]
+  const of = [stringifyJson([subjects.toSorted(), facts, [...removals].sort()])]
+  // Other erasures may have found the same events gone, but not the snapshots of these subjects.
+  const removed = [...purgedPlaintext, ...expiredPlaintext].map(
+    ({ id, events }) => `${id} ${events}`,
   )
+  if (removals.size === 0) of.push(stringifyJson([...new Set(removed)]))
+  const plaintext = { of, hasExpired: expiredPlaintext.size > 0 }
+  // What is left in the files would reach new restore points.
+  const isGone = reasons.all.every(({ code }) => code === 'bucket')
+  if (mayWrite && isGone) await writer.call(NOTE_PLAINTEXT_GONE, plaintext)
+  const until = await writer.call(COPIES_UNTIL, plaintext)
+  if (until.bucket !== undefined && (ofStore.bucket ?? 'deferred') === 'deferred')
+    reasons.add(
+      'bucket',
+      "The store's restore points may still have plaintext that was removed. Call erase() again when they have expired, or after compact({ purgeBucket: true }).",
+      until.bucket,
+    )
+  if (until.journal === undefined) return
+  // The journal can tell when it has lost deleted events, even if no erasure has noted them.
+  const purgedAt = [...purgedPlaintext].reduce((last, { at }) => Math.max(last, Number(at)), -1)
+  const isDeletedOnly = expiredPlaintext.size + removals.size === 0
+  const journal = isDeletedOnly ? await writer.call(JOURNAL_UNTIL, purgedAt) : until.journal
+  addJournal(reasons, journal, "The store's journal may keep plaintext that was removed")
 }
 
-/** Adds the journal of a node, if it still has what was written before `time`, and has been deleted since. */
-async function addJournal(
-  reasons: Reasons,
-  { writer }: StoreContext,
-  time: number,
-  what: string,
-): Promise<void> {
-  const until = await writer.call(JOURNAL_UNTIL, time)
+function addJournal(reasons: Reasons, until: number | undefined, what: string): void {
   const message = `${what} until it is pruned, which needs a backup and all nodes. Call erase() again then.`
   if (until !== undefined) reasons.add('journal', message, until)
 }

@@ -2,12 +2,15 @@
 // that a compaction reports move on with each later deletion, so in a busy store they would never be reached.
 
 import { createHash } from 'node:crypto'
+import { dateNow } from '../../base/platform.js'
 import { readBucketRecord } from '../../log/bucket-record.js'
 import { checkStrings } from '../../log/read/filter.js'
-import { COLLECT_MS } from '../../log/restore-points.js'
+import { removalNote } from '../../log/removal-mark.js'
+import { restorePointsExpiry } from '../../log/restore-points.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { DeletionContext } from '../deletion/context.js'
 import { deletionReading } from '../deletion/deletions.js'
+import { outstandingPurge } from '../deletion/purge-bucket.js'
 
 /** Returns until when a node's journal has the events that were written before a time, and have been deleted since. */
 export const JOURNAL_UNTIL: CallDeclaration<number, number | undefined> = {
@@ -27,34 +30,69 @@ export async function journalUntilHere(
   return context.cluster?.deletedDataUntil(deletionEpoch - Math.max(since.length - 1, 0))
 }
 
-export interface BucketDeadline {
-  /** Descriptions of data that the store's own files no longer have. Each covers all of the erasure's plaintext. */
+/** An erasure's plaintext that the store's own files no longer have. */
+export interface RemovedPlaintext {
+  /** Descriptions, each of which covers all of it. Only their hashes are stored. */
   readonly of: readonly string[]
-  /** The time until which the restore points have any deleted data. */
-  readonly until: number
+  /** Whether it includes expired events, which the removal mark does not cover. */
+  readonly hasExpired: boolean
 }
 
-/** Records a time for each description, unless it has one, and returns the earliest. Only hashes are stored. */
-export const NOTE_BUCKET_DEADLINE: CallDeclaration<BucketDeadline, number> = {
-  name: 'noteBucketDeadline',
+/** Records that the files are free of the plaintext now, for each description that has no earlier time. */
+export const NOTE_PLAINTEXT_GONE: CallDeclaration<RemovedPlaintext, void> = {
+  name: 'notePlaintextGone',
   action: 'erase()',
-  right: 'admin',
+  right: 'append',
   writes: 'checkpoint',
 }
 
-export async function noteDeadlineHere(
-  { state, bucket, directory, openedAt }: DeletionContext,
-  { of, until }: BucketDeadline,
-): Promise<number> {
-  // A deadline is void once the length of the history changes.
-  const historyMs = directory && (await readBucketRecord(directory))?.historyMs
-  let earliest = until
-  for (const description of checkStrings(of, 'of')) {
-    const name = `erasure/${createHash('sha256').update(`${historyMs} ${description}`).digest('base64url')}`
-    const value = await state.change('node', name, (known) => known ?? Buffer.from(String(until)))
-    earliest = Math.min(earliest, Number(Buffer.from(value as Uint8Array).toString()))
-  }
-  // Restore points expire only while the bucket works, and a writer has run for long enough to collect them.
-  if (bucket === undefined || bucket.stats().problem !== undefined) return until
-  return Math.max(earliest, Math.min(until, openedAt + COLLECT_MS))
+export async function notePlaintextGoneHere(
+  { state }: DeletionContext,
+  { of, hasExpired }: RemovedPlaintext,
+): Promise<void> {
+  const names = namesOf(of)
+  const known = await state.getMany('node', names)
+  const value = Buffer.from(String(dateNow()))
+  const values = names
+    .filter((_, nth) => known[nth] === undefined)
+    .map((name) => ({ kind: 'node', name, value, dependsOn: -1 }) as const)
+  // With a new mark, `compact({ purgeBucket: true })` ends the restore points that have the expired events.
+  const mark = hasExpired && values.length === names.length ? [removalNote()] : []
+  await state.commit([...values, ...mark], [])
 }
+
+/** The times by which the copies should have lost the plaintext. A copy that is known to have lost it has none. */
+interface CopiesUntil {
+  readonly bucket?: number | undefined
+  readonly journal?: number | undefined
+}
+
+export const COPIES_UNTIL: CallDeclaration<RemovedPlaintext, CopiesUntil> = {
+  name: 'copiesUntil',
+  action: 'erase()',
+  right: 'read',
+}
+
+/** Only a collection or a pruning that has happened counts. The clock merely gives the estimate. */
+export async function copiesUntilHere(
+  context: DeletionContext,
+  { of, hasExpired }: RemovedPlaintext,
+): Promise<CopiesUntil> {
+  const { state, bucket, directory, cluster } = context
+  const noted = (await state.getMany('node', namesOf(of))).flatMap((value) =>
+    value === undefined ? [] : Number(Buffer.from(value).toString()),
+  )
+  const goneAt = noted.length > 0 ? Math.min(...noted) : dateNow()
+  const journal = await cluster?.writtenDataUntil(goneAt)
+  const record = directory === undefined ? undefined : await readBucketRecord(directory)
+  if (bucket === undefined && record === undefined) return { journal }
+  if ((bucket?.keptSince ?? 0) > goneAt) return { journal }
+  const isMarked = !hasExpired || noted.length > 0
+  if (isMarked && (await outstandingPurge(context)) === undefined) return { journal }
+  return { journal, bucket: restorePointsExpiry(goneAt, record?.historyMs) }
+}
+
+const namesOf = (descriptions: readonly string[]): string[] =>
+  checkStrings(descriptions, 'of').map(
+    (one) => `erasure/${createHash('sha256').update(one).digest('base64url')}`,
+  )

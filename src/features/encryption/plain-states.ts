@@ -26,6 +26,7 @@ import {
 import { DELETE_DRY_RUN } from '../deletion/calls.js'
 import { newestExpired } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
+import { removalsOf } from '../snapshots/removals.js'
 import type { PositionRange } from './ranges.js'
 
 /** The search ends once it has found this many states, because examining a state takes several calls. */
@@ -40,6 +41,8 @@ export class PlainStates {
   readonly unreadable = new Set<string>()
   /** Descriptions of the snapshots that the program has saved, and that may include personal events. */
   readonly ofProgram = new Set<string>()
+  /** One token for each sign that the program's snapshots of a subject's entity were removed or corrected. */
+  readonly removals = new Set<string>()
   readonly #store: StoreContext
 
   constructor(store: StoreContext) {
@@ -82,6 +85,13 @@ export class PlainStates {
    * encrypted. No index finds events by their subject, so other entities could only be checked by reading them all.
    */
   async searchOwnSnapshots(subjects: ReadonlySet<string>, facts: string[]): Promise<void> {
+    const names = [...subjects].map(removalsOf)
+    for (let at = 0; at < names.length; at += MAX_LOOKUPS)
+      for (const value of await this.#store.state.getMany(
+        'node',
+        names.slice(at, at + MAX_LOOKUPS),
+      ))
+        if (value !== undefined) this.removals.add(Buffer.from(value).toString('hex'))
     const prefixes =
       subjects.size > MAX_LOOKUPS ? [STATES_OF_ENTITIES] : [...subjects].map(statesOf)
     for (const prefix of prefixes)
@@ -91,6 +101,9 @@ export class PlainStates {
           if (head?.madeBy !== 'program' || entity === undefined || !subjects.has(entity)) continue
           if (await this.#mayHavePersonal(head, entity, facts))
             this.ofProgram.add(`'${head.name}' of '${entity}'`)
+          // After a deletion or redaction, this snapshot may have replaced one that had the data.
+          else if (await isOutdated(this.#store.session, { ...head, deletionEpoch: 0 }, entity))
+            this.removals.add(`${head.deletionEpoch} ${entity}`)
         }
   }
 

@@ -2,6 +2,7 @@
 // field in the clear, or are encrypted under another subject's key.
 
 import { isRecord } from '../../base/describe.js'
+import { fromNative } from '../../base/errors.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
@@ -15,6 +16,7 @@ import {
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition } from '../../log/read/session.js'
+import { querySpec } from '../../log/read/spec.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Deletion, ReadableEvent, RecordedEvent } from '../../types/index.js'
 import { deletionReading } from '../deletion/deletions.js'
@@ -57,6 +59,7 @@ interface RemovedRanges {
   readonly purged: PositionRange[]
   /** All deletions and redactions, purged or not. */
   readonly deletions: readonly Deletion[]
+  readonly expiries: readonly Deletion[]
 }
 
 export class ReadableSearch {
@@ -76,6 +79,8 @@ export class ReadableSearch {
   needsCompaction = false
   /** The deletions whose events a compaction has purged, and may have been plaintext. */
   readonly purgedPlaintext = new Set<Deletion>()
+  /** The runs of retention rules that may have expired plaintext of the subjects. */
+  readonly expiredPlaintext = new Set<Deletion>()
   readonly #store: StoreContext
   readonly #subjects: ReadonlySet<string>
 
@@ -85,8 +90,13 @@ export class ReadableSearch {
     this.states = new PlainStates(store)
   }
 
-  /** Set `keepsPurged` if the bucket or the journal may still have purged events. */
-  async run(keepsPurged: boolean): Promise<void> {
+  /** Whether the store's files may once have had plaintext of the subjects that is now removed. */
+  get hasRemovedPlaintext(): boolean {
+    return this.purgedPlaintext.size + this.expiredPlaintext.size + this.states.removals.size > 0
+  }
+
+  /** Set `keepsPurged` or `keepsExpired` if the bucket or the journal may still have such events. */
+  async run(keepsPurged: boolean, keepsExpired: boolean): Promise<void> {
     const { session, info, state, queue, maySaveState, writer } = this.#store
     const refuseOtherLog = session.pinLog()
     const head = await newestPosition(session)
@@ -97,7 +107,7 @@ export class ReadableSearch {
     if (personal === undefined) return
     if (!this.#store.isLimited)
       await this.states.searchOwnSnapshots(this.#subjects, [...personal.facts.keys()])
-    await this.#searchUndeclared(personal)
+    await this.#searchUndeclared(personal, head)
     const { deletionEpoch, expiries } = native
     let removed: RemovedRanges | undefined
     for (const [fact, stored] of personal.facts) {
@@ -127,6 +137,7 @@ export class ReadableSearch {
       this.needsCompaction ||= overlap(hidden, ranges)
       for (const one of removed.deletions)
         if (one.compacted && overlap([rangeOf(one)], unproven)) this.purgedPlaintext.add(one)
+      const hasExpired = keepsExpired && (await this.#addExpired(filter, unproven, removed))
       if (overlap([...expired, ...purged], unproven))
         await this.states.search(fact, entities, common(expired, unproven))
       refuseOtherLog()
@@ -138,7 +149,7 @@ export class ReadableSearch {
         // A search by entity has seen neither the events nor the states of other people.
         ...(isByEntity ? ranges : unprotected),
         ...common(hidden, ranges),
-        ...(isByEntity || withExpired.size + unreadable.size > 0 ? expired : []),
+        ...(isByEntity || hasExpired || withExpired.size + unreadable.size > 0 ? expired : []),
         ...(keepsPurged || unreadable.size > 0 ? purged : []),
       ]
       const encrypted = longest(gapsBetween(unknown, head), MAX_RANGES)
@@ -148,18 +159,20 @@ export class ReadableSearch {
     }
   }
 
-  async #searchUndeclared(personal: PersonalData): Promise<void> {
+  async #searchUndeclared(personal: PersonalData, head: number): Promise<void> {
     const { session, queue } = this.#store
     const fact = queue.declarations.clearData?.undeclared.filter((one) => !personal.facts.has(one))
     if (!fact?.length) return
     // Deleted events cannot be read, so any deletion may have had such plaintext.
-    const { deletions } = await this.#removedRanges()
-    for (const one of deletions)
+    const removed = await this.#removedRanges()
+    for (const one of removed.deletions)
       if (one.compacted) this.purgedPlaintext.add(one)
       else this.needsCompaction = true
     const subjects = [...this.#subjects]
     for (let at = 0; at < subjects.length; at += ENTITIES) {
       const entity = subjects.slice(at, at + ENTITIES).map((exact) => ({ exact }))
+      if (await this.#addExpired({ entity, fact }, [[-1, head]], removed))
+        this.needsCompaction ||= removed.expiries.some(({ compacted }) => !compacted)
       for await (const event of new LogQuery(session, [{ entity, fact }], { decrypt: false })) {
         if (event.subject !== undefined || event.bytes().length === 0 || isAlwaysClear(event))
           continue
@@ -167,6 +180,24 @@ export class ReadableSearch {
         this.found.add(event.entity)
       }
     }
+  }
+
+  /** Collects the expiries within `ranges` that may have hidden events of a filter, and returns whether there are any. */
+  async #addExpired(
+    filter: CheckedFilter,
+    ranges: readonly PositionRange[],
+    { expired, expiries }: RemovedRanges,
+  ): Promise<boolean> {
+    const matching: PositionRange[] = []
+    for (const [after, asOf] of ranges.filter((range) => overlap([range], expired))) {
+      const mayHave = await this.#store.session.native
+        .mayHaveExpired(querySpec([filter], { after, asOf }, undefined))
+        .catch((error: unknown) => Promise.reject(fromNative(error)))
+      if (mayHave) matching.push([after, asOf])
+    }
+    for (const one of expiries)
+      if (overlap([rangeOf(one)], matching)) this.expiredPlaintext.add(one)
+    return matching.length > 0
   }
 
   /**
@@ -229,11 +260,13 @@ export class ReadableSearch {
     const listed = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
     const all = listed.filter(({ firstPosition }) => firstPosition !== undefined)
     const deletions = all.filter(({ kind }) => kind !== 'retention')
+    const expiries = all.filter(({ kind }) => kind === 'retention')
     return {
       hidden: all.filter(({ compacted }) => !compacted).map(rangeOf),
-      expired: all.filter(({ kind }) => kind === 'retention').map(rangeOf),
+      expired: expiries.map(rangeOf),
       purged: deletions.filter(({ compacted }) => compacted).map(rangeOf),
       deletions,
+      expiries,
     }
   }
 }

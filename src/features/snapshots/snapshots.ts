@@ -46,6 +46,7 @@ import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { isEncryptedSnapshot, newestHeldAlone, type SnapshotSource } from './encrypted.js'
 import { expiryToken, newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
+import { removalRecord } from './removals.js'
 import { keepsStored } from './replacing.js'
 import { leastSerialisedBytes } from './size.js'
 import { mayHoldExpired, warnOfLeftOut } from './unreadable.js'
@@ -209,6 +210,8 @@ async function deleteUnlessNeeded(
   const { session, state: log, recentStates } = context
   const deleted = new Set<string>()
   const keys: string[] = []
+  /** The keys of the states that folds have saved. One that is lost or unreadable may be the program's. */
+  const ofFolds = new Set<string>()
   // Folds save their states in the background, so wait for those writes.
   await log.settled()
   const fencingTokens = log.isReplicated ? [await expiryToken(log)] : []
@@ -229,6 +232,7 @@ async function deleteUnlessNeeded(
     if (needed >= 0 && !(await isOutdated(session, head, of))) {
       throw snapshotNeeded(of, needed, head.name)
     }
+    if (head.madeBy !== 'program') ofFolds.add(key)
     deleted.add(`${head.version} ${head.name}`)
     keys.push(key)
   }
@@ -236,9 +240,10 @@ async function deleteUnlessNeeded(
   const removals = keys.map(
     (name) => ({ kind: 'snapshot', name, value: undefined, dependsOn: -1 }) as const,
   )
+  const record = keys.length > ofFolds.size ? await removalRecord(context, of) : []
   if (removals.length > 0)
     await effect.commit(
-      [...removals, ...correctionFor(keys), removalNote()],
+      [...removals, ...record, ...correctionFor(keys), removalNote()],
       deleted.size,
       fencingTokens,
     )

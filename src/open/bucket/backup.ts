@@ -165,6 +165,10 @@ class ThreadBackup implements BucketBackup {
     return this.#record.isDefaultDurability === true && !this.#settings.isNode
   }
 
+  get keptSince(): number | undefined {
+    return this.#status.keptSince
+  }
+
   /** Applies this process's settings to the recorded ones. Returns true on a change. */
   #adopt(recorded: RecordedSettings): boolean {
     const before = this.#record
