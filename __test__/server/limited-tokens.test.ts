@@ -113,7 +113,7 @@ const RPC_DENIED =
   deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock
   forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
-  readTableChanges notePartialEntities readSetAside journalUntil
+  readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone purgeValues
   releaseHold declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
     /\s+/,
