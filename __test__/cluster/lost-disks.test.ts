@@ -18,7 +18,7 @@ import { SCALE } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { startServe } from '../server/serve-process.js'
-import { eventually, TOKENS } from '../server/servers.js'
+import { bearer, eventually, TOKENS } from '../server/servers.js'
 import { expectEqual } from './nodes.js'
 
 allowWarnings('TETRALOG_JOURNAL_UNSAFE')
@@ -27,6 +27,7 @@ const testTimeout = 240_000 * SCALE
 vi.setConfig({ testTimeout })
 
 const name = 'shop'
+const headers = bearer(TOKENS.admin)
 
 /** Appends at all nodes, and retries at the next one with the same id. */
 function startLoad(urls: readonly string[]) {
@@ -38,7 +39,11 @@ function startLoad(urls: readonly string[]) {
   const write = async (nth: number): Promise<void> => {
     for (let id = randomUUID(), at = nth; !isOver; at++) {
       const body = JSON.stringify({ id, entity: `writer:${nth}`, fact: 'wrote' })
-      const receipt = await fetch(`${urls[at % urls.length]}/events`, { method: 'POST', body })
+      const receipt = await fetch(`${urls[at % urls.length]}/events`, {
+        method: 'POST',
+        body,
+        headers,
+      })
         .then((answer) =>
           answer.ok ? (answer.json() as Promise<{ position: number }>) : undefined,
         )
@@ -93,7 +98,9 @@ async function loseEachDisk(address: string, journal: Journal): Promise<void> {
   }
 
   await load.stop()
-  const stores = await Promise.all(nodes.map(({ url }) => Store.connect(url)))
+  const stores = await Promise.all(
+    nodes.map(({ url }) => Store.connect(url, { token: TOKENS.admin })),
+  )
   try {
     await expectEqual(...stores)
     const stored = await (stores[0] as Store).all().toArray()
