@@ -322,6 +322,17 @@ test('an undeletion that would destroy the only record of expired events needs p
   expect(await store.undelete(id, { partial: true })).toMatchObject({ lostReadModels: ['totals'] })
 })
 
+test('an undeletion is not refused for another deletion between its events', async () => {
+  await store.append([old('a'), recent('b'), recent('a', 'noted'), recent('b'), recent('a')])
+  await store.delete({ fact: 'noted' })
+  const { id } = await store.delete('b')
+  const projection = store.project({ ...count, name: 'totals' }, { entity: 'a' })
+  await projection.upTo()
+  expect(await left()).toEqual([4])
+  expect(await store.undelete(id)).toMatchObject({ events: 2 })
+  expect(await projection.upTo()).toBe(2)
+})
+
 describe('a stopped projection', () => {
   const totals = { ...count, name: 'totals' }
 

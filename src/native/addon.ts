@@ -573,6 +573,8 @@ export interface NativeStore {
     redaction: NativeRedaction | null,
     queries: readonly Uint8Array[],
   ): Promise<boolean[]>
+  /** Returns whether `undelete()` would restore events that a packed query may match. */
+  wouldRestore(id: Uint8Array, query: Uint8Array): Promise<boolean>
   /**
    * Returns the entity of each event that was appended with an idempotency key. After a compaction, this
    * includes names that `appended()` no longer has.

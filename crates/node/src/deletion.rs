@@ -373,6 +373,15 @@ impl NativeStore {
         Work::once(self.has_cold(), ask, |changed| changed)
     }
 
+    /// Returns whether `undelete()` would restore events that a packed query may match.
+    #[napi(catch_unwind)]
+    pub fn would_restore(&self, id: &[u8], query: &[u8]) -> AsyncWork<Vec<bool>, bool> {
+        let (store, query) = (self.engine(), ReadSpec::decode(query));
+        let id = id.first_chunk().copied().unwrap_or_default();
+        let ask = move || store?.would_restore(id, &[query?]);
+        Work::once(self.has_cold(), ask, |restores| restores.contains(&true))
+    }
+
     /// Returns the entity of each event that was appended with an idempotency key. After a compaction, this
     /// includes names that `appended()` no longer has.
     #[napi(catch_unwind)]

@@ -296,11 +296,12 @@ export async function undeleteHere(
 ): Promise<Deleted> {
   const { addon } = context.session
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
-  if (addon.hasExpired && !partial) {
+  const stored = isRepeated ? await addon.decision(id, true) : null
+  if (stored === null && addon.hasExpired && !partial) {
     const uuid = readUuid(id, 0)
     for await (const one of deletionReading(context))
       if (one.id === uuid && one.kind !== 'retention')
-        refuseLosses(await lossesOfUndeletion(context, one, atRisk))
+        refuseLosses(await lossesOfUndeletion(context, id, one, atRisk))
   }
   const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
     const uuid = readUuid(id, 0)
@@ -313,7 +314,7 @@ export async function undeleteHere(
     return new Map([...records.keys()].map((name) => [name, { entities: [], restored }]))
   }
   const resultJson =
-    (isRepeated && (await addon.decision(id, true))) ||
+    stored ??
     (await withNotes(context, fencingTokens, plan, (tokens) => addon.undelete(id, tokens)))
   return resultOf(context, resultJson, atRisk)
 }

@@ -1,5 +1,5 @@
 // Predicts the states that an undeletion destroys: those that were made without the deleted events, and cannot be rebuilt
-// because others have expired. The engine has no dry run for this, so any deletion within the same positions counts.
+// because others have expired.
 
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -16,17 +16,16 @@ const SKEW_MS = 60_000
 
 export async function lossesOfUndeletion(
   context: DeletionContext,
-  { at, firstPosition: from, lastPosition = 0 }: Deletion,
+  id: Uint8Array,
+  { at }: Deletion,
   projections: readonly StateAtRisk[],
 ): Promise<Pick<Deleted, 'lostStates' | 'lostReadModels'>> {
   const { session, state } = context
   const [lostStates, lostReadModels] = [new Set<string>(), new Set<string>()]
-  if (from === undefined) return {}
-  const mayChange = async (filters: readonly CheckedFilter[], asOf: number): Promise<boolean> =>
-    from <= asOf &&
-    session.native.isChangedSince(querySpec(filters, { from, asOf }, undefined), 0, undefined, true)
+  const mayChange = (filters: readonly CheckedFilter[], asOf: number): Promise<boolean> =>
+    session.addon.wouldRestore(id, querySpec(filters, { asOf }, undefined))
   for (const { name, filters = EVERYTHING, version } of projections)
-    if (await mayChange(filters, Math.min(version, lastPosition))) lostReadModels.add(name)
+    if (await mayChange(filters, version)) lostReadModels.add(name)
   await state.settled()
   for await (const page of listSavedStates(state, STATES_OF_ENTITIES)) {
     for (const { name, head, entity } of page) {
@@ -35,7 +34,7 @@ export async function lossesOfUndeletion(
       const own = { entity: [{ exact: entity }], ...(head.facts && { fact: head.facts }) }
       const isLost =
         (await newestHeldAlone(context, name, head)) >= 0 &&
-        (await mayChange([own], Math.min(await state.dependsOn('snapshot', name), lastPosition))) &&
+        (await mayChange([own], await state.dependsOn('snapshot', name))) &&
         !(await isOutdated(session, head, entity))
       if (isLost) lostStates.add(entity)
     }

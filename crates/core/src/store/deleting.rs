@@ -111,9 +111,22 @@ impl Store {
         removal: &Removal,
         queries: &[ReadSpec],
     ) -> Result<Vec<bool>> {
-        let decision = self.removal_of(read, removal)?;
+        self.changes(&self.removal_of(read, removal)?, queries)
+    }
+
+    /// Reports for each query whether [`Store::undelete`] would restore events that it may match.
+    pub fn would_restore(&self, id: [u8; 16], queries: &[ReadSpec]) -> Result<Vec<bool>> {
+        self.changes(&self.undoing(id)?, queries)
+    }
+
+    fn undoing(&self, id: [u8; 16]) -> Result<Tombstone> {
+        let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
+        self.raw.with_view(|view| deletion::undo(view, id, finals, &|| Ok(())))
+    }
+
+    fn changes(&self, decision: &Tombstone, queries: &[ReadSpec]) -> Result<Vec<bool>> {
         self.raw.with_view(|view| {
-            let changed = deletion::changed_by(view, &view.tombstones().with(&decision), &decision);
+            let changed = deletion::changed_by(view, &view.tombstones().with(decision), decision);
             let is_changed = |query: &ReadSpec| {
                 let Subject::Query(filters) = &query.subject else { return Ok(true) };
                 Ok(!may_match(view, filters, &changed, &query.positions())?.is_empty())
@@ -132,9 +145,7 @@ impl Store {
         let _one_at_a_time = self.raw.lock_deletions();
         loop {
             let precondition = self.raw.precondition();
-            let finals = self.own_node()?.map_or(Ok(0), Node::final_count)?;
-            let tombstone =
-                self.raw.with_view(|view| deletion::undo(view, id, finals, &|| Ok(())))?;
+            let tombstone = self.undoing(id)?;
             let undone = self.deleted(&tombstone, false, None, &|| Ok(()))?;
             match self.raw.commit(&nothing(), &tombstone, precondition, fencing_tokens) {
                 Err(Error::Outdated) => self.check_fencing_tokens(fencing_tokens)?,
