@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { inspect, isDeepStrictEqual } from 'node:util'
 import { expect, test } from 'vitest'
-import { type RecordedEvent, Store } from '../../index.js'
+import { type RecordedEvent, Store, verifyLinks } from '../../index.js'
 
 const PLACED = { entity: 'order:1', fact: 'placed', payload: { total: 3 }, tags: ['new'] }
 const PAID = { entity: 'order:2', fact: 'paid', payload: { total: 8 } }
@@ -110,4 +110,74 @@ test('an event shows the time that its clock says, unless the clock is none', as
   }
   expect(counted.occurredAt).toBeUndefined()
   expect(counted.toJSON()).not.toHaveProperty('occurredAt')
+})
+
+test('a copy of an event has every field, however it is made', async () => {
+  for (const [event] of await pairs()) {
+    const inherited = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(event))
+    const names = Object.keys(inherited).filter((name) => inherited[name]?.get)
+    expect(names).toEqual(expect.arrayContaining(['payload', 'checkpoint', 'previousLink']))
+    const fields = Object.fromEntries(names.map((name) => [name, Reflect.get(event, name)]))
+    const looped: Record<string, unknown> = {}
+    for (const name in event) looped[name] = Reflect.get(event, name)
+    expect(looped).toStrictEqual(fields)
+    expect({ ...event }).toStrictEqual(fields)
+    expect(Object.fromEntries(Object.entries(event))).toStrictEqual(fields)
+    expect(structuredClone({ ...event })).toEqual(fields)
+    expect(() => structuredClone(event)).toThrow('could not be cloned')
+  }
+})
+
+test('a clone of a copy has no bytes of other events', async () => {
+  const store = await Store.memory()
+  await store.append([
+    { ...PLACED, payload: Uint8Array.of(1, 2), metadata: Uint8Array.of(3) },
+    { ...PAID, payload: 'a secret of another customer' },
+  ])
+  const [event] = (await store.all().toArray()) as [RecordedEvent]
+  expect(event.payload).toEqual(Uint8Array.of(1, 2))
+  const fields = Object.values(structuredClone({ ...event })).filter(ArrayBuffer.isView)
+  expect(fields).toHaveLength(5)
+  for (const bytes of fields) expect(bytes.buffer.byteLength).toBe(bytes.byteLength)
+})
+
+test('a fold that copies its events sees all of their fields in a command', async () => {
+  const store = await Store.memory()
+  const copies = {
+    initial: (): object[] => [],
+    apply: (state: object[], event: RecordedEvent) => void state.push({ ...event }),
+  }
+  const paid = () =>
+    store.execute(copies, 'order:2', () => ({ fact: 'paid', payload: PAID.payload }))
+  await Promise.all([paid(), paid(), paid()])
+  const { state } = await paid()
+  expect(state).toMatchObject([0, 1, 2, 3].map((position) => ({ ...PAID, position })))
+})
+
+test('an event that was read can be appended to another store', async () => {
+  const [store, other] = await Promise.all([Store.memory(), Store.memory()])
+  await store.append(PLACED)
+  const event = (await store.event(0)) as RecordedEvent
+  await other.append(event)
+  expect(await other.event(0)).toMatchObject({ ...PLACED, id: event.id })
+})
+
+test('JSON has the upcast payload, and still verifies and imports as it is stored', async () => {
+  const store = await Store.memory({
+    upcast: ({ fact }) => (fact === 'placed' ? { cents: 300 } : undefined),
+  })
+  await store.append([PLACED, PAID, { entity: 'order:3', fact: 'placed' }])
+  const events = await store.all().toArray()
+  const sent = JSON.parse(JSON.stringify(events))
+  expect(sent).toMatchObject(events.map(({ payload }) => ({ payload })))
+  expect(sent[1]).not.toHaveProperty('stored')
+  expect(await verifyLinks(sent)).toMatchObject({ ok: true })
+
+  const copy = await Store.memory()
+  await expect(copy.import(events.map((event) => ({ ...event })))).rejects.toThrow(
+    'a copy of an event',
+  )
+  await copy.import(sent)
+  const payloads = (await copy.all().toArray()).map(({ payload }) => payload)
+  expect(payloads).toEqual([PLACED.payload, PAID.payload, undefined])
 })

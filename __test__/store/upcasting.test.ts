@@ -39,7 +39,7 @@ test('every way of reading gives the payload of today', async () => {
   }
 })
 
-test('bytes(), text(), json(), toJSON() and filters have what is stored', async () => {
+test('bytes(), text(), json() and filters have what is stored', async () => {
   const path = temporaryFolder()
   const writer = await Store.open(path)
   await writer.append(old)
@@ -50,7 +50,6 @@ test('bytes(), text(), json(), toJSON() and filters have what is stored', async 
   expect(event.json()).toEqual(old.payload)
   expect(event.text()).toBe(JSON.stringify(old.payload))
   expect(Buffer.from(event.bytes()).toString()).toBe(event.text())
-  expect(event.toJSON().payload).toEqual(old.payload)
 })
 
 test('is called when a payload is first read, and its error reaches everybody who reads it, with the event', async () => {

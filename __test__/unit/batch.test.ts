@@ -112,9 +112,8 @@ describe('an event', () => {
     expect(one({ contentType: 'image/png', payload: utf8('[1]') }).json<number[]>()).toEqual([1])
   })
 
-  test('is a view, so spreading it gives nothing, but toJSON() gives all fields', () => {
+  test('gives all its fields to toJSON()', () => {
     const event = one({ ...ROW, payload: Uint8Array.of(1, 2), contentType: 'image/png' })
-    expect({ ...event }).toEqual({})
     const json = {
       position: 2 ** 53 - 1,
       version: 4,

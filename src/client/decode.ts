@@ -68,7 +68,7 @@ function undecodable({ position, contentType }: ClientEvent, problem: string): E
 const SOURCE = Symbol()
 
 /**
- * An event that was read over HTTP. Its common fields are plain properties, so that it can be logged, spread and
+ * An event that was read over HTTP. Its fields are its own properties, so that it can be logged, spread and
  * cloned.
  */
 class ClientEvent implements EventView<string, unknown, unknown> {
@@ -118,6 +118,7 @@ class ClientEvent implements EventView<string, unknown, unknown> {
       metadata: hasBytes ? fromBase64(metadata.base64) : line.metadata,
       ...{ redacted: line.redacted === true, subject, erased: subject !== undefined && !decrypt },
     })
+    Object.defineProperties(this, LAZY_FIELDS)
     const refusal =
       subject !== undefined && decrypt
         ? () => keyMissing(`The encrypted payload at position ${position}`, subject)
@@ -125,6 +126,7 @@ class ClientEvent implements EventView<string, unknown, unknown> {
     if (refusal === undefined) Object.assign(this, { payload })
     else
       Object.defineProperty(this, 'payload', {
+        enumerable: true,
         get() {
           throw refusal()
         },
@@ -191,6 +193,13 @@ class ClientEvent implements EventView<string, unknown, unknown> {
     return fields
   }
 }
+
+const LAZY_FIELDS: PropertyDescriptorMap = Object.fromEntries(
+  ['clock', 'link', 'previousLink', 'checkpoint'].map((name) => [
+    name,
+    { ...Object.getOwnPropertyDescriptor(ClientEvent.prototype, name), enumerable: true },
+  ]),
+)
 
 /**
  * Parses one event. Reading the payload of an encrypted event throws, but with `decrypt` false the event appears

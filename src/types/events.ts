@@ -136,9 +136,9 @@ export type Checkpoint = string
 /**
  * The members of a stored event. In your own code, refer to it as {@link RecordedEvent}.
  *
- * An event is a view of the batch in which it was read, and decodes each field on demand. You can print and compare it
- * directly, but call `toJSON()` before you spread it, clone it or post it to a thread. It keeps its batch of up to 1
- * MiB in memory, so call `detach()` if you keep it for long.
+ * An event is a view of the batch in which it was read, and decodes each field on demand. You can print, compare and
+ * spread it. To clone it or post it to a thread, pass `{ ...event }`. It keeps its batch of up to 1 MiB in memory, so
+ * call `detach()` if you keep it for long.
  *
  * Byte fields share the batch's buffer. Do not change or transfer them, except for the copy that `bytes()` returns.
  */
@@ -234,7 +234,7 @@ export interface EventView<F extends string, P, M, Erased = boolean> {
    */
   detach(): this
   /**
-   * Returns the event as a plain object. Its payload is the stored one, neither decrypted nor upcast.
+   * Returns the event as JSON values. Its payload is upcast, but an encrypted one stays encrypted.
    *
    * @throws {TetralogError} `ERR_CORRUPT` if the entity's previous event is damaged.
    */
@@ -273,8 +273,10 @@ export interface EventJson {
   recordedAt: string
   /** The media type of the payload. */
   contentType: string
-  /** The stored payload. Bytes are written as `{ base64 }`. */
+  /** The payload, which is upcast but not decrypted. Bytes are written as `{ base64 }`. */
   payload?: unknown
+  /** Present only if `upcast` has changed the payload. Imports and `verifyLinks()` use this payload instead. */
+  stored?: { payload?: unknown }
   /** The metadata. Bytes are written as `{ base64 }`. */
   metadata?: unknown
   /** Present only if any of the payload, metadata or tags was redacted. */

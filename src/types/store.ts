@@ -13,7 +13,7 @@ import type { BucketOptions, BucketStats } from './uploads.js'
  * payload, and returns the new payload, or `undefined` to keep the stored one.
  *
  * It is called when a payload is first accessed. Reads, folds and subscriptions see its result. Filters, exports,
- * `bytes()`, `text()`, `json()` and `toJSON()` see the stored payload.
+ * `bytes()`, `text()` and `json()` see the stored payload.
  */
 export type Upcast = (event: RecordedEvent) => unknown
 

@@ -13,10 +13,11 @@ import { fromSystem, importRefused, PAYLOAD_MAX_BYTES, TetralogError } from '../
 import { unlessAborted } from '../../base/loop/abort.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
+import { isUint8 } from '../../base/validate/bytes.js'
 import type { StoreContext } from '../../log/context.js'
 import { isStoredEvent } from '../../log/read/event.js'
 import { readHead } from '../../log/read/single-events.js'
-import type { Transferred } from '../../types/index.js'
+import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { EventText, LocatedInputError } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
 import { FORMATS } from './formats.js'
@@ -39,6 +40,9 @@ const NO_EVENT = {
 
 const READABLE =
   'A file must be text in UTF-8 or UTF-16, which may be compressed once, with gzip or zstd'
+
+const COPY_REFUSED =
+  'this is a copy of an event, whose payload may be decrypted or upcast: pass the event itself, or { ...event.toJSON() }'
 
 const READ_OPTIONS = { highWaterMark: 256 * 1024 }
 
@@ -123,6 +127,8 @@ function eventReader(
       return readLine(parseJson(json) as object, json)
     }
     if (!isRecord(value)) throw new InputError(`an event must be an object, not ${describe(value)}`)
+    if (format === 'ndjson' && isUint8((value as Partial<RecordedEvent>).link))
+      throw new InputError(COPY_REFUSED)
     // The result of an event's `toJSON()`, like every CloudEvent, encodes bytes for JSON, so it is read as JSON text.
     return format === 'ndjson' && !('link' in value)
       ? readLine(value)

@@ -117,8 +117,8 @@ type Line = { readonly [member: string]: unknown }
  */
 export function lineReader(): (value: object, json?: string) => ImportedEvent {
   const identify = contentIds()
-  return (value, json) => {
-    const line = value as Line
+  return (value, text) => {
+    const [line, json] = beforeUpcast(value as Line, text)
     refuseUnknownMembers(line, IMPORTED_MEMBERS)
     const texts = json === undefined ? undefined : memberTexts(json, ['payload', 'metadata'])
     const event = fieldsOfLine(line, texts)
@@ -142,6 +142,14 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
         ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
     }
   }
+}
+
+/** Returns a line and its text with the stored payload, if it is the `toJSON()` of an event that was upcast. */
+function beforeUpcast(given: Line, json: string | undefined): [Line, string | undefined] {
+  if (!isRecord(given.stored) || checkpointOf(given) === undefined) return [given, json]
+  const { stored, payload: _, ...rest } = given
+  const line = { ...rest, ...stored }
+  return [line, stringifyJson(line)]
 }
 
 type EventFields = { -readonly [K in keyof NewEvent]: unknown }

@@ -146,7 +146,8 @@ function metadataOf(metadata: unknown, argument: string): [kind: number, bytes: 
 
 function payloadsOf(event: ExportedEvent, argument: string): Uint8Array[] {
   if ('bytes' in event && typeof event.bytes === 'function') return [event.bytes()]
-  const { payload, contentType } = event
+  const { contentType } = event
+  const { payload } = ('stored' in event && event.stored) || event
   if (payload === undefined) return [NO_BYTES]
   const raw = fromBase64(payload)
   const json = kindOf(contentType) === PAYLOAD_KIND.json || typeof payload !== 'string'

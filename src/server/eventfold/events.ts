@@ -1,11 +1,12 @@
 // Encodes stored events as EventfoldDB's RecordedEvent message.
-import { storedBytes } from '../../log/read/event.js'
+import { bareEvent, storedBytes } from '../../log/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { delimitedSize, type ProtoWriter, uint64Size } from '../grpc/protobuf.js'
 import { UUID_LENGTH } from './uuids.js'
 
 /** Writes an event of a stream as field 1, where all responses have it. Payload and metadata are the stored bytes. */
-export function writeEvent(writer: ProtoWriter, event: RecordedEvent): void {
+export function writeEvent(writer: ProtoWriter, given: RecordedEvent): void {
+  const event = bareEvent(given)
   const { payload, metadata } = storedBytes(event)
   const { fact, version, position } = event
   const factLength = Buffer.byteLength(fact)

@@ -5,7 +5,7 @@ import { isJson } from '../../features/transfer/json-scanner.js'
 import { JsonText } from '../../log/codec/json.js'
 import { BYTES_TYPE, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
-import { storedBytes } from '../../log/read/event.js'
+import { bareEvent, storedBytes } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { NewEvent, RecordedEvent } from '../../types/index.js'
 import { NO_BYTES } from '../grpc/protobuf.js'
@@ -77,7 +77,8 @@ const propertiesOf = (
   { key: 'created', value: String(createdNs(event) / NS_PER_TICK) },
 ]
 
-export function recordOf(event: RecordedEvent, hasStructuredIds: boolean): EventRecord {
+export function recordOf(given: RecordedEvent, hasStructuredIds: boolean): EventRecord {
+  const event = bareEvent(given)
   const { payload, metadata } = storedBytes(event)
   const { contentType, entity, fact } = event
   const isLast = isTombstone({ entity, fact })
