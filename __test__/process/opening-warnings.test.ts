@@ -80,7 +80,7 @@ describe('in a build folder', () => {
   }
   const refusal = (what: string, tool = 'Next.js') => ({
     code: 'ERR_INVALID_ARGUMENT',
-    message: expect.stringMatching(`which ${tool} deletes .* no ${what} is created`),
+    message: expect.stringMatching(`which ${tool} deletes .* no ${what} is written`),
   })
 
   test.each([
@@ -123,17 +123,18 @@ describe('in a build folder', () => {
     expect(readdirSync(at('.next'))).toEqual(['a'])
   })
 
-  test('a store that is there already opens, and warns once', async () => {
+  test('a store that is there already can only be read, until it is moved', async () => {
     const at = project()
-    await (await openStore(at('old/data'))).close()
+    const older = await openStore(at('old/data'))
+    await older.append(eventsOf('a', 1))
+    await older.close()
     renameSync(at('old'), at('.next'))
-    const { stdout, code } = await run(
-      `process.on('warning', ({ code, message }) => console.log(code, message))
-      for (const _ of [1, 2]) await (await Store.open(process.argv[1])).close()`,
-      [at('.next/data')],
-    )
-    expect(code).toBe(0)
-    expect(stdout).toMatch(/^TETRALOG_EPHEMERAL The store in .* which Next.js deletes.*\n$/)
+    await expect(openStore(at('.next/data'))).rejects.toMatchObject(refusal('store'))
+    const reader = await openStore(at('.next/data'), { readOnly: true })
+    expect(await reader.head()).toBe(0)
+    await reader.close()
+    renameSync(at('.next/data'), at('data'))
+    expect(await (await openStore(at('data'))).head()).toBe(0)
   })
 
   test('nothing is refused unless it is certain to be deleted', async () => {

@@ -1,10 +1,9 @@
 // Keeps data out of the folders that build tools delete. A folder counts only if its name or a file in it is proof of the
 // tool, because a `dist` or `build` may be anybody's.
-import { closeSync, existsSync, openSync, readdirSync, readSync, realpathSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { SMALL_FILE_BYTES } from './bounded-reads.js'
 import { invalidArgument } from './errors.js'
-import { isFirstWarning, warn } from './warnings.js'
 
 /** The entries of its folder that `next build` keeps. */
 const KEPT_BY_NEXT = ['cache', 'dev', 'diagnostics']
@@ -56,26 +55,11 @@ function threatTo(directory: string): string | undefined {
   return undefined
 }
 
-const exists = (what: Kind, directory: string): boolean =>
-  what === 'bucket'
-    ? existsSync(directory) && readdirSync(directory).length > 0
-    : existsSync(join(directory, 'MANIFEST'))
-
-/** Refuses to create something in a build folder. What is there already stays usable, so that it can be moved. */
-export function refuseNewInBuildFolder(what: Kind, directory: string): void {
+/** Refuses to write in a build folder. What is there already can still be read, or moved. */
+export function refuseBuildFolder(what: Kind, directory: string): void {
   const threat = threatTo(directory)
-  if (threat === undefined || exists(what, directory)) return
+  if (threat === undefined) return
   const example = `${what === 'bucket' ? 'file:' : ''}/var/lib/shop/${what}`
-  const problem = `${threat}, so no ${what} is created there: use an absolute path outside that folder, such as '${example}'`
+  const problem = `${threat}, so no ${what} is written there: use an absolute path outside that folder, such as '${example}'. If the ${what} exists already, move it there`
   throw invalidArgument(resolve(directory), problem)
-}
-
-export function warnIfInBuildFolder(what: Kind, directory: string): void {
-  const threat = threatTo(directory)
-  // A process may open a store for each tenant.
-  if (threat === undefined || !isFirstWarning('build folder', what)) return
-  warn(
-    'TETRALOG_EPHEMERAL',
-    `The ${what} in ${resolve(directory)} ${threat}. Move it out of that folder, and use an absolute path.`,
-  )
 }

@@ -1,8 +1,7 @@
-// Warns of a store whose only copy disappears with the next build, with its container or at the next reboot.
+// Warns of a store whose only copy disappears with its container or at the next reboot.
 
 import { statfsSync } from 'node:fs'
 import process from 'node:process'
-import { warnIfInBuildFolder } from '../base/build-folders.js'
 import { isFirstWarning, warn } from '../base/warnings.js'
 import { DURABILITY } from '../native/layouts.js'
 import type { OpenOptions } from './options.js'
@@ -22,9 +21,7 @@ export function warnIfEphemeral(
   { readOnly, bucket, node, durability }: Omit<OpenOptions, 'shared'>,
   servesNetwork = false,
 ): void {
-  if (bucket?.location.kind === 'folder') warnIfInBuildFolder('bucket', bucket.location.path)
   if (readOnly || bucket || node || durability === DURABILITY.none) return
-  warnIfInBuildFolder('store', directory)
   let place: string | undefined
   try {
     if (servesNetwork || process.env.NODE_ENV === 'production')

@@ -4,7 +4,7 @@ import { existsSync, lstatSync, statSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
-import { refuseNewInBuildFolder } from '../base/build-folders.js'
+import { refuseBuildFolder } from '../base/build-folders.js'
 import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
 import {
   createStoreFile,
@@ -65,7 +65,7 @@ export async function isVacant(directory: string): Promise<boolean> {
 
 /** Returns false if the directory exists. */
 function makeDirectory(directory: string): Promise<boolean> {
-  refuseNewInBuildFolder('store', directory)
+  refuseBuildFolder('store', directory)
   return makePrivateFolder(directory)
 }
 

@@ -67,20 +67,21 @@ test('a standalone server refuses a store that the next build would delete, and 
   async function orderIn(path: string) {
     const server = await serve(folder, path, '.next/standalone/server.js')
     const orders = await order(server)
-    return { orders, warns: /TETRALOG_EPHEMERAL.*Next\.js/.test(await server.stop()) }
+    await server.stop()
+    return orders
   }
   const outside = newStore()
   await bin(folder, 'next', 'build')
-  expect(await orderIn(outside)).toEqual({ orders: 1, warns: false })
+  expect(await orderIn(outside)).toBe(1)
   const refusing = await serve(folder, './data', '.next/standalone/server.js')
   await expect(order(refusing)).rejects.toThrow()
-  expect(await refusing.stop()).toMatch(/Next\.js deletes .* no store is created/)
+  expect(await refusing.stop()).toMatch(/Next\.js deletes .* no store is written/)
   expect(existsSync(join(folder, '.next/standalone/data'))).toBe(false)
 
   await bin(folder, 'next', 'build')
   // The server must not find what it lacks in the project's own packages.
   rmSync(join(folder, 'node_modules'), { recursive: true })
-  expect(await orderIn(outside)).toEqual({ orders: 2, warns: false })
+  expect(await orderIn(outside)).toBe(2)
   // Only the bucket's thread imports this package, and Turbopack does not follow the imports of threads.
   const installed = join(folder, '.next/standalone/node_modules/tetralog')
   const program = `import('${PROVIDER}').then((it) => console.log(typeof it.defaultProvider))`

@@ -1,6 +1,6 @@
 // Implements `store.backup()`, which copies the files of a store while it is in use.
 
-import { refuseNewInBuildFolder, warnIfInBuildFolder } from '../../base/build-folders.js'
+import { refuseBuildFolder } from '../../base/build-folders.js'
 import { invalidArgument } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { parseJson } from '../../base/platform.js'
@@ -34,7 +34,7 @@ async function copy(
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",
     )
   }
-  refuseNewInBuildFolder('backup', target)
+  refuseBuildFolder('backup', target)
   // Wait for earlier appends: one that is on its way to another process or to the journal is not in the files yet.
   const earlier = Promise.all([order.settled(), queue.settledBefore(queue.sequence)])
   // Save the consumers' checkpoints first, or a restored copy would repeat their latest work. A consumer that fails to
@@ -50,6 +50,5 @@ async function copy(
   )
   // A backup must succeed without the journal. If this note fails, the journal merely keeps more entries.
   if (appliedIndex !== undefined) writer.call(NOTE_BACKUP, appliedIndex).catch(() => {})
-  warnIfInBuildFolder('backup', target)
   return parseJson(text) as Backup
 }

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { refuseNewInBuildFolder } from '../../base/build-folders.js'
+import { refuseBuildFolder } from '../../base/build-folders.js'
 import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
@@ -73,8 +73,8 @@ export async function openFiles(
   const options = given.readOnly ? given : await forWriting(path, given)
   const { bucket } = options
   if (!options.readOnly) {
-    if (options.create) refuseNewInBuildFolder('store', path)
-    if (bucket?.location.kind === 'folder') refuseNewInBuildFolder('bucket', bucket.location.path)
+    refuseBuildFolder('store', path)
+    if (bucket?.location.kind === 'folder') refuseBuildFolder('bucket', bucket.location.path)
   }
   const [isNode, origin] = [node !== undefined, node?.origin]
   // The spread comes last, because V8 is several times slower at adding members to a copied object.

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve, sep } from 'node:path'
-import { refuseNewInBuildFolder } from '../../base/build-folders.js'
+import { refuseBuildFolder } from '../../base/build-folders.js'
 import { isRecord } from '../../base/describe.js'
 import { fromData } from '../../base/error-data.js'
 import { bucketError, fromSystem, invalidArgument } from '../../base/errors.js'
@@ -62,7 +62,7 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
       throw invalidArgument('options.integrity', problem)
     }
     const target = bucketSettings(to, 'target').location
-    if (target.kind === 'folder') refuseNewInBuildFolder('bucket', target.path)
+    if (target.kind === 'folder') refuseBuildFolder('bucket', target.path)
     return publicPoint(await withThread(location, controls, (job) => job.copy(target, asOf)))
   }
   if (/^s3:/i.test(String(to))) throw invalidArgument('target', 'is a bucket: pass it as { url }')
