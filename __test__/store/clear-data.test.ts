@@ -212,6 +212,33 @@ describe('the tags of an event with encrypt', () => {
   })
 })
 
+describe('the tags of an event without a payload', () => {
+  const claim = (fact: string) => ({ entity: 'ada', fact, tags: ['email:ada@example.org'] })
+
+  test('are refused by every writer, unless its fact is declared', async () => {
+    const open = await releases()
+    for (const personal of [PERSONAL, {}, undefined])
+      await expect((await open(personal)).append(claim('claimed'))).rejects.toThrow(
+        /tags\[0\] would survive an erasure.*clear: \['claimed'\]/,
+      )
+    const store = await open(PERSONAL, { clear: ['claimed'] })
+    expect(await store.append(claim('claimed'))).toMatchObject({ count: 1 })
+  })
+
+  test('are accepted if its fact had tags before, and then keep an erasure incomplete', async () => {
+    allowWarnings('TETRALOG_STILL_READABLE')
+    const open = await releases()
+    await (await open()).append(claim('claimed'))
+    const store = await open(PERSONAL)
+    await store.append([claim('claimed'), eventOf('registered')])
+    await expect(store.append(eventOf('claimed'))).rejects.toThrow(UNDECLARED)
+    expect(await store.erase('ada')).toMatchObject({
+      complete: false,
+      reasons: [{ code: 'undeclared', events: [{ position: 0 }, { position: 1 }] }],
+    })
+  })
+})
+
 describe('a store that has lost its state log', () => {
   const LOST = { code: 'ERR_STATE_LOST', lost: 'personal' }
 

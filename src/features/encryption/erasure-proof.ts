@@ -218,7 +218,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
   addEvents(
     'undeclared',
     search.undeclared,
-    "a payload in the clear, in a subject's own entity, and a fact that is declared neither as personal nor as clear",
+    "a payload or tags in the clear, in a subject's own entity, and a fact that is declared neither as personal nor as clear",
     'Add those facts to encryption.personal or encryption.clear, and call erase() again.',
   )
   addEvents(

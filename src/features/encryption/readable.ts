@@ -6,7 +6,7 @@ import { fromNative } from '../../base/errors.js'
 import { kindOf } from '../../log/codec/payload.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
-import { isAlwaysClear } from '../../log/personal/read/clear-data.js'
+import { isAlwaysClear, isOwnTag } from '../../log/personal/read/clear-data.js'
 import type { PersonalData } from '../../log/personal/read/personal-data.js'
 import {
   allSubjectPaths,
@@ -71,7 +71,7 @@ export class ReadableSearch {
    * they are about somebody else.
    */
   readonly ofFormerSubject = new FoundEvents()
-  /** Plaintext in the subjects' own entities, whose facts are accepted only because the store had them before its declaration. */
+  /** Plaintext and tags in the subjects' own entities, whose facts are accepted only because the store had them before its declaration. */
   readonly undeclared = new FoundEvents()
   readonly states: PlainStates
   /** The subjects of the events in `readable` and `undeclared`. */
@@ -174,8 +174,8 @@ export class ReadableSearch {
       if (await this.#addExpired({ entity, fact }, [[-1, head]], removed))
         this.needsCompaction ||= removed.expiries.some(({ compacted }) => !compacted)
       for await (const event of new LogQuery(session, [{ entity, fact }], { decrypt: false })) {
-        if (event.subject !== undefined || event.bytes().length === 0 || isAlwaysClear(event))
-          continue
+        const hasPlaintext = event.subject === undefined && event.bytes().length > 0
+        if (!(hasPlaintext || event.tags.some(isOwnTag)) || isAlwaysClear(event)) continue
         this.undeclared.add(event, undefined)
         this.found.add(event.entity)
       }

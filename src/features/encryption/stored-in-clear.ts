@@ -36,10 +36,11 @@ export async function findStoredInClear(
     let [isClear, isTagged] = [false, false]
     for await (const event of new LogQuery(session, [{ fact: [fact] }], window)) {
       const isEncrypted = event.subject !== undefined
-      isTagged ||= (isPersonal || isEncrypted) && event.tags.some(isOwnTag)
+      const hasPlaintext = !isEncrypted && event.bytes().length > 0
+      isTagged ||= (isPersonal || !hasPlaintext) && event.tags.some(isOwnTag)
       // The lost declaration may have had this fact, whose older events are plaintext all the same.
       if (isLost && isEncrypted && !isPersonal) break
-      isClear ||= !isEncrypted && event.bytes().length > 0
+      isClear ||= hasPlaintext
       if (isClear && (isTagged || !isPersonal)) break
     }
     if (isClear) stored.facts.push(fact)

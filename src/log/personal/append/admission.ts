@@ -53,9 +53,9 @@ export function refusalsIn(
           checkPersonal(event, versions, named.argument)
           clearData?.checkTags(event.fact, versions, event.tags, named)
           native.noteUnverified()
-        } else if (isEnvelopeType(event.contentType))
-          clearData?.checkUndeclaredTags(event.fact, event.tags, named)
-        else if (event.payload?.length) clearData?.checkPayload(event, named)
+        } else if (event.payload?.length && !isEnvelopeType(event.contentType))
+          clearData?.checkPayload(event, named)
+        else clearData?.checkUndeclaredTags(event, named)
       }
     } catch (error) {
       refusals ??= { submission: new Uint8Array(given), errors: new Map() }

@@ -1,5 +1,5 @@
-// Decides what a store with personal data may keep in the clear: the payloads of which facts, and which tags of its
-// encrypted events. Everything else is refused, because an erasure would not reach it.
+// Decides what a store with personal data may keep in the clear: the payloads of which facts, and which
+// tags. Everything else is refused, because an erasure would not reach it.
 
 import { describe } from '../../../base/describe.js'
 import { CodedError, invalidArgument } from '../../../base/errors.js'
@@ -13,7 +13,7 @@ import type { DeclaredFact } from './declarations.js'
 export interface StoredInClear {
   /** The facts with plaintext payloads. */
   readonly facts: readonly string[]
-  /** The facts with tags that are personal, or have encrypted events. */
+  /** The facts with tags that are personal, or have events that are encrypted or have no payload. */
   readonly tagged: readonly string[]
 }
 
@@ -58,7 +58,9 @@ export class ClearData {
 
   /** The facts that are allowed only because the store already had them. */
   get undeclared(): string[] {
-    return [...this.#stored].filter((fact) => !this.#isDeclared(fact))
+    return [...new Set([...this.#stored, ...this.#tagged])].filter(
+      (fact) => !this.#isDeclared(fact),
+    )
   }
 
   #isDeclared(fact: string): boolean {
@@ -104,15 +106,16 @@ export class ClearData {
     )
   }
 
-  /** Like `checkTags()`, for an encrypted event whose fact is not personal. Those of a clear fact are not checked. */
-  checkUndeclaredTags(fact: string, tags: unknown, argument: { readonly argument: string }): void {
+  /** Like `checkTags()`, for an event whose fact is not personal. Those of a clear fact are not checked. */
+  checkUndeclaredTags(event: ClearEvent, argument: { readonly argument: string }): void {
+    const { fact, tags } = event
     if (!Array.isArray(tags) || this.allows(fact) || this.#tagged.has(fact)) return
     const nth = tags.findIndex((tag) => typeof tag === 'string' && isOwnTag(tag))
-    if (nth < 0) return
+    if (nth < 0 || isAlwaysClear(event)) return
     if (this.#isLost) throw declarationLost(fact)
     throw invalidArgument(
       `${argument.argument}.tags[${nth}]`,
-      `${TAG_SURVIVES} If not, declare the fact with its subject and its tags, as in ${memberPath('encryption.personal', [fact])} = { subject: 'entity', clearTags: ['order:*'] }`,
+      `${TAG_SURVIVES} If not, declare the fact with its subject and its tags, as in ${memberPath('encryption.personal', [fact])} = { subject: 'entity', clearTags: ['order:*'] }. If the fact has nothing personal, add it to encryption.clear, as in clear: [${describe(fact)}]`,
     )
   }
 }
