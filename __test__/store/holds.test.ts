@@ -84,7 +84,7 @@ describe('a consumer', () => {
   })
 
   test('holds the event of a pending timer', async () => {
-    await store.append([old('a', 'other'), old('a', 'requested')])
+    await store.append([old('b', 'other'), old('a', 'requested')])
     const due = { afterMs: 100 * 365 * DAY_MS }
     const timers = await store.consume('later', { fact: 'requested' }, () => {}, {
       from: 'start',
@@ -93,6 +93,32 @@ describe('a consumer', () => {
     await timers.upTo()
     await timers.close()
     expect(await left()).toEqual([1])
+  })
+
+  test('holds the entities of its timers until its handler has used its folds', async () => {
+    const time = manualTime(new Date('2026-01-01'))
+    await using aging = await Store.memory({ time })
+    await aging.retention.set({ name: 'week', match: {}, maxAgeMs: 7 * DAY_MS })
+    const isPaid: Fold<boolean> = { facts: ['paid'], initial: () => false, apply: () => true }
+    const unpaid: string[] = []
+    await aging.consume(
+      'reminders',
+      { fact: 'sent' },
+      async ({ entity }) => {
+        if (!(await aging.load(isPaid, entity)).state) unpaid.push(entity)
+      },
+      { from: 'start', due: { afterMs: 14 * DAY_MS } },
+    )
+    const invoices = [recent('invoice:1', 'sent'), recent('invoice:2', 'sent')]
+    await aging.append([recent('invoice:2', 'paid'), ...invoices, recent('visit:1')])
+    await time.advance(10 * DAY_MS)
+    expect(await aging.all().count()).toBe(3)
+    expect(await holdsOf(aging)).toMatchObject([{ name: 'reminders' }])
+
+    await aging.append([recent('invoice:3', 'sent'), recent('invoice:3', 'viewed')])
+    await time.advance(10 * DAY_MS)
+    expect(unpaid).toEqual(['invoice:1'])
+    expect((await aging.all().toArray()).map(({ fact }) => fact)).toEqual(['sent'])
   })
 
   test('that workers pull holds too, until it is deleted', async () => {
@@ -271,6 +297,28 @@ test('a condition on an entity keeps even an entity that is due as a whole', asy
   await claim()
   expect(await left()).toEqual([0])
   await expect(claim()).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
+})
+
+test.each(['expired', 'purged'])('a name stays taken when its events are %s', async (how) => {
+  const claim = recent('email:ada')
+  await store.append([old('email:ada'), old('email:ada'), old('email:bob')])
+  expect(await left()).toEqual([])
+  if (how === 'purged') await store.compact()
+  await reopen()
+  const taken = { code: 'ERR_WRONG_EXPECTED_VERSION', expected: 'none', actual: 1 }
+  for (const again of [
+    () => store.append(claim, { expect: 'none' }),
+    () => store.append({ ...claim, expect: 'none' }),
+    () => store.append(recent('other'), { expect: { 'email:ada': 'none' } }),
+  ])
+    await expect(again()).rejects.toMatchObject({
+      ...taken,
+      message: expect.stringContaining('expect: -1'),
+    })
+
+  await store.append(claim, { expect: -1 })
+  await store.delete('email:bob')
+  expect(await store.append(recent('email:bob'), { expect: 'none' })).toMatchObject({ count: 1 })
 })
 
 test('the condition of a partial load holds nothing', async () => {

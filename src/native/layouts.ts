@@ -102,6 +102,8 @@ export const EXPECT = {
   exists: 3,
   /** The only kind with a version. */
   version: 4,
+  /** Like `NONE`, but expired events count. */
+  new: 5,
 } as const
 
 /**

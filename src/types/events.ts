@@ -58,9 +58,9 @@ type PayloadMember<P> = undefined extends P ? { readonly payload?: P } : { reado
  * The version that an entity must have for an append to succeed.
  *
  * - `'any'`: there is no check.
- * - `'none'`: the entity must have no events. -1 means the same, so `expect: await store.version(entity)` always works.
+ * - `'none'`: the entity must have no events, and none that have expired, so that a name can be claimed only once.
  * - `'exists'`: it must have at least one event.
- * - A number: its newest event must have exactly this version.
+ * - A number: its newest event must have exactly this version. -1 stands for no visible events, so `expect: await store.version(entity)` always works.
  */
 export type ExpectedVersion = 'any' | 'none' | 'exists' | number
 

@@ -115,6 +115,8 @@ layouts! {
         EXISTS = 3,
         /// The only kind with a version.
         VERSION = 4,
+        /// Like `NONE`, but expired events count.
+        NEW = 5,
     }
     /// The header of an event in an append. Its first four fields are u8. It is followed by entity, fact, scope, clock,
     /// content type, tags (a text each), metadata and payload.

@@ -360,6 +360,7 @@ fn expected_from(
         expect::NOT_GIVEN => return Ok(None),
         expect::ANY => Expected::Any,
         expect::NONE => Expected::None,
+        expect::NEW => Expected::New,
         expect::EXISTS => Expected::Exists,
         expect::VERSION => Expected::Version(position(version).ok_or_else(|| {
             Error::invalid(argument(), "is not a version: an integer from 0 to 2^53 - 1")

@@ -27,7 +27,7 @@ fn position(position: Option<u64>) -> Value {
 fn expected(expected: Expected) -> Value {
     match expected {
         Expected::Any => json!("any"),
-        Expected::None => json!("none"),
+        Expected::None | Expected::New => json!("none"),
         Expected::Exists => json!("exists"),
         Expected::Version(version) => json!(version),
     }

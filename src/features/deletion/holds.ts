@@ -4,7 +4,9 @@
 
 import type { Time } from '../../base/loop/time.js'
 import type { Need } from '../../log/needs.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
 import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
@@ -23,6 +25,13 @@ import { filterOf, holdNameOf, NeedRecords } from './need-records.js'
 
 /** The name of the hold for folds that may have no record yet. */
 const UNKNOWN_FOLDS = 'unknown-folds'
+const ENTITIES_AT_ONCE = 8192
+
+/** The matching events after a position. */
+interface Held {
+  readonly filters: readonly CheckedFilter[]
+  readonly after: number
+}
 
 export class Holds {
   readonly needs: NeedRecords
@@ -91,8 +100,8 @@ export class Holds {
   }
 
   /** Reports the consumers that hold due events, and returns what to spare for them. */
-  async #ofConsumers(step: ExpiryStep) {
-    const held = []
+  async #ofConsumers(step: ExpiryStep): Promise<Held[]> {
+    const held: Held[] = []
     for await (const page of this.#state.find('consumer', '')) {
       for (const { name, value } of page) {
         // Lost records whose names are unknown are covered by the wait.
@@ -101,6 +110,8 @@ export class Holds {
         const given = record?.filters ?? EVERYTHING
         // A field may have been renamed since the consumer last ran.
         const filters = this.#session.personal?.withOtherNames(given, 'filter') ?? given
+        if (record && awaitsFirstTimer(record))
+          held.push(...(await this.#ofFirstTimers(step, name, record, filters)))
         const newest = await newestDue(step, filters, { after: -1 })
         if (newest === undefined) continue
         const after = (await this.#oldestNeeded(name, record ?? null)) - 1
@@ -113,6 +124,31 @@ export class Holds {
         step.report({ name, reason: reasonOfConsumer(name, record), isCurrent })
       }
     }
+    return held
+  }
+
+  /** Like `#ofConsumers()`, for the entities that a handler which has never run may load. */
+  async #ofFirstTimers(
+    step: ExpiryStep,
+    name: string,
+    record: ConsumerRecord,
+    filters: readonly CheckedFilter[],
+  ): Promise<Held[]> {
+    const window = { after: (await this.#oldestNeeded(name, record)) - 1, decrypt: false }
+    const entities = new Set<string>()
+    for await (const events of new LogQuery(this.#session, filters, window).batches())
+      for (const { entity } of events) entities.add(entity)
+    const all = Array.from(entities, (exact) => ({ exact }))
+    const held: Held[] = []
+    for (let at = 0; at < all.length; at += ENTITIES_AT_ONCE) {
+      const some = [{ entity: all.slice(at, at + ENTITIES_AT_ONCE) }]
+      if (await newestDue(step, some, { after: -1 })) held.push({ filters: some, after: -1 })
+    }
+    const isCurrent = async () => {
+      const present = await readRecord(this.#state, name).catch(nullIfLost)
+      return present === null || (present !== undefined && awaitsFirstTimer(present))
+    }
+    if (held.length > 0) step.report({ name, reason: reasonOfFirstTimers(name), isCurrent })
     return held
   }
 
@@ -130,6 +166,13 @@ export class Holds {
 
 /** A fold fails for an entity that has expired whole, so that is no silent loss. A condition would just pass. */
 const letsEntitiesEnd = ({ by, kind }: Need): boolean => kind !== undefined && by !== 'condition'
+
+/** The folds in the handler of such a consumer have no records yet, and its first timer may be weeks away. */
+const awaitsFirstTimer = ({ due, waiting }: ConsumerRecord): boolean =>
+  due !== undefined && !waiting?.successes
+
+const reasonOfFirstTimers = (name: string): string =>
+  `the consumer '${name}' has timers for their entities, and has handled none yet, so the store does not know which events its handler needs. Let its first timer fire, or remove it with consumers.delete('${name}').`
 
 const specOf = (need: Need): Uint8Array => querySpec([filterOf(need)], {}, undefined)
 

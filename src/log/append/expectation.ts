@@ -18,8 +18,9 @@ export function kindOfExpectation(value: unknown): number {
       return EXPECT.notGiven
     case 'any':
       return EXPECT.any
-    // -1 is the version of an entity without events, so that `expect: await store.version(id)` works.
     case 'none':
+      return EXPECT.new
+    // -1 is the version of an entity without visible events, so that `expect: await store.version(id)` works.
     case -1:
       return EXPECT.none
     case 'exists':

@@ -40,7 +40,8 @@ export async function append(store: Store, request: Buffer, exchange: GrpcExchan
     ? appendEvents(
         store,
         events.map((event) => newEvent(entity, event)),
-        expected,
+        // These clients read an expired stream as empty, and have no other way to say so.
+        expected === 'none' ? -1 : expected,
       )
     : earlierReceipt(store, entity, expected, events, fault))
 

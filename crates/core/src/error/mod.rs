@@ -26,8 +26,10 @@ use system::{TRANSIENT, advice, errno_name};
 pub enum Expected {
     /// Any version is fine.
     Any,
-    /// The entity has no events.
+    /// The entity has no visible events.
     None,
+    /// The entity has no events, and none that have expired. Deleted ones do not count.
+    New,
     /// The entity has at least one event.
     Exists,
     /// The newest event of the entity has this version.
@@ -39,6 +41,7 @@ impl fmt::Display for Expected {
         match self {
             Self::Any => f.write_str("any version"),
             Self::None => f.write_str("no events"),
+            Self::New => f.write_str("no events, not even expired ones (expect: -1 allows those)"),
             Self::Exists => f.write_str("at least one event"),
             Self::Version(version) => write!(f, "version {version}"),
         }

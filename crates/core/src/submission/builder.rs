@@ -74,6 +74,7 @@ fn expected_to(expected: Option<Expected>) -> (u8, f64) {
         None => (expect::NOT_GIVEN, 0.0),
         Some(Expected::Any) => (expect::ANY, 0.0),
         Some(Expected::None) => (expect::NONE, 0.0),
+        Some(Expected::New) => (expect::NEW, 0.0),
         Some(Expected::Exists) => (expect::EXISTS, 0.0),
         Some(Expected::Version(version)) => (expect::VERSION, version as f64),
     }

@@ -43,7 +43,7 @@ impl WriterHead {
         let next = self.next_visible_after(added);
         match expected {
             Expected::Any => true,
-            Expected::None => next == 0,
+            Expected::None | Expected::New => next == 0,
             Expected::Exists => next > 0,
             Expected::Version(version) => next == version + 1,
         }

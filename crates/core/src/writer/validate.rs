@@ -270,13 +270,28 @@ impl Sequencer {
         index: Option<u32>,
     ) -> Result<()> {
         let head = self.heads.get(slot);
-        if head.satisfies(expected, added)
-            || (added == 0 && is_newest_undeleted(written, entity, head, expected)?)
-        {
-            return Ok(());
+        let fail = |expected, actual| {
+            Err(Error::WrongExpectedVersion { entity: entity.to_owned(), expected, actual, index })
+        };
+        let visible = head.next_visible_after(added).checked_sub(1);
+        match (expected, head.satisfies(expected, added)) {
+            // A name that was claimed stays taken when its events expire.
+            (Expected::New, true) => match newest_expired(written, entity, head, 0)? {
+                None => Ok(()),
+                expired => fail(Expected::New, expired),
+            },
+            (Expected::New, false) => fail(Expected::None, visible),
+            (_, true) => Ok(()),
+            // A snapshot may still include the expired event, and a caller who loaded it must be
+            // able to append.
+            (Expected::Version(version), false)
+                if added == 0
+                    && newest_expired(written, entity, head, version)? == Some(version) =>
+            {
+                Ok(())
+            }
+            (_, false) => fail(expected, visible),
         }
-        let actual = head.next_visible_after(added).checked_sub(1);
-        Err(Error::WrongExpectedVersion { entity: entity.to_owned(), expected, actual, index })
     }
 
     /// Whether the cached heads prove that all conditions hold: every filter names exact entities,
@@ -391,24 +406,22 @@ impl Sequencer {
     }
 }
 
-/// Whether the expected version is the entity's newest one that was not explicitly deleted. That
-/// event may have expired while a snapshot still includes it, and a caller who loaded the snapshot
-/// must be able to append.
-fn is_newest_undeleted(
+/// The version of an entity's newest event that was not deleted, if that event has expired and its
+/// version is at least `first_version`.
+fn newest_expired(
     written: &View,
     entity: &str,
     head: WriterHead,
-    expected: Expected,
-) -> Result<bool> {
+    first_version: u64,
+) -> Result<Option<u64>> {
     let tombstones = written.tombstones();
-    let Expected::Version(version) = expected else { return Ok(false) };
     if tombstones.expired.is_empty() || head.next_visible == head.next_version {
-        return Ok(false);
+        return Ok(None);
     }
     let newest = EntityHead { version: head.next_version - 1, position: head.position, link: None };
     let is_kept = |position| !written.hides(position) || tombstones.is_expired(position);
-    let newest = written.newest_wanted(entity, newest, version, is_kept)?;
-    Ok(newest.is_some_and(|newest| newest.version == version))
+    let newest = written.newest_wanted(entity, newest, first_version, is_kept)?;
+    Ok(newest.map(|newest| newest.version).filter(|version| *version >= head.next_visible))
 }
 
 /// The result of searching for an append's ids.

@@ -54,7 +54,7 @@ export async function commit(call: KurrentCall, write: Write): Promise<CommitOut
     const expectations = checks.flatMap(
       ({ stream, expected }): Expectations => [
         [stream, expected as ExpectedVersion],
-        [metastreamOf(stream), 'none'],
+        [metastreamOf(stream), -1],
       ],
     )
     const result = await tryAppend(call, write, expectations)

@@ -401,6 +401,7 @@ fn do_append(
         match expected {
             Expected::Any => true,
             Expected::None => now.is_none(),
+            Expected::New => unreachable!("the plan has no such expectation"),
             Expected::Exists => now.is_some(),
             Expected::Version(version) if now == Some(version) => true,
             Expected::Version(version) => match model.kept_version(&known[0].entity) {
