@@ -42,11 +42,13 @@ const expectation = fc.oneof(
   { weight: 2, arbitrary: fc.integer({ min: -1, max: 6 }) },
 )
 
+type Name = string | { readonly prefix: string }
+
 const filter = fc.record(
   {
-    entity: fc.constantFrom('a', 'a*', 'b', '*', 'ü:*'),
+    entity: fc.constantFrom<Name>('a', { prefix: 'a' }, 'b', { prefix: '' }, { prefix: 'ü:' }),
     fact: fc.subarray(FACTS),
-    scope: fc.constantFrom('', 'o', 'o/*', 'o/p/*', '*'),
+    scope: fc.constantFrom<Name>('', 'o', 'o/*', 'o/p/*', { prefix: '' }),
     tags: fc.record(
       { any: fc.subarray(TAGS, { minLength: 1 }), all: fc.subarray(TAGS, { minLength: 1 }) },
       { requiredKeys: [] },
@@ -84,11 +86,11 @@ type Command = typeof command extends fc.Arbitrary<infer C> ? C : never
 type Append = Extract<Command, { kind: 'append' }>
 type Query = Extract<Command, { kind: 'query' }>
 
-const entityMatches = (pattern: string, entity: string) =>
-  pattern.endsWith('*') ? entity.startsWith(pattern.slice(0, -1)) : entity === pattern
+const entityMatches = (pattern: Name, entity: string) =>
+  typeof pattern === 'string' ? entity === pattern : entity.startsWith(pattern.prefix)
 
-function scopeMatches(pattern: string, scope: string): boolean {
-  if (pattern === '*') return true
+function scopeMatches(pattern: Name, scope: string): boolean {
+  if (typeof pattern !== 'string') return scope.startsWith(pattern.prefix)
   if (!pattern.endsWith('/*')) return scope === pattern
   const base = pattern.slice(0, -2)
   return scope === base || scope.startsWith(`${base}/`)

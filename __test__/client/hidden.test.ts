@@ -19,14 +19,14 @@ test('after a compaction, a fold is refused unless its filters rule out the purg
   await sleep(5)
   await store.retention.set({ name: 'old', match: { entity: 'acme/1' }, maxAgeMs: 1 })
   await store.compact()
-  const [acme, tags] = [{ entity: 'acme/*' }, { all: ['t'] }]
+  const [acme, tags] = [{ entity: { prefix: 'acme/' } }, { all: ['t'] }]
   const clientOf = (limits: object) =>
     connect(url, { token: signed({ tetralog: grant('read', limits) }) })
   const cases: [limits: object, over: Filter[], isRefused: boolean, asOf?: number][] = [
     [acme, [{ fact: 'tried' }], true],
     [acme, [{ entity: 'acme/1' }], true],
     [acme, [{ entity: 'acme/2' }, { fact: 'placed' }], false],
-    [{ entity: 'other/*' }, [{ entity: ['acme/1', 'acme/*'] }], false],
+    [{ entity: { prefix: 'other/' } }, [{ entity: ['acme/1', { prefix: 'acme/' }] }], false],
     [{ entity: 'acme/2' }, [{ fact: 'tried' }], false],
     [{ scope: 's' }, [{ fact: 'tried' }], true],
     [{ scope: 's' }, [{ fact: 'placed' }], false],

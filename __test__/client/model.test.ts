@@ -24,7 +24,7 @@ const TAGS = ['p', 'q']
 
 /** The filters and limits that this test draws, for which `matches()` is an independent implementation. */
 interface Simple {
-  readonly entity?: string | string[]
+  readonly entity?: string | string[] | { readonly prefix: string }
   readonly fact?: string | string[]
   readonly scope?: string
   readonly tags?: { readonly all: string[] }
@@ -38,11 +38,13 @@ const LIMITS: Simple[] = [
   { scope: 's' },
 ]
 
-const admits = (patterns: string | readonly string[] | undefined, name: string): boolean =>
-  [patterns ?? '*']
-    .flat()
-    .some((one) => (one.endsWith('*') ? name.startsWith(one.slice(0, -1)) : name === one))
-const isOpen = ({ entity = '*' }: Simple): boolean => `${entity}`.includes('*')
+const textsOf = (patterns: Simple['entity'] = '*'): string[] =>
+  [patterns].flat().map((one) => (typeof one === 'string' ? one : `${one.prefix}*`))
+const admits = (patterns: Simple['entity'], name: string): boolean =>
+  textsOf(patterns).some((one) =>
+    one.endsWith('*') ? name.startsWith(one.slice(0, -1)) : name === one,
+  )
+const isOpen = ({ entity }: Simple): boolean => `${textsOf(entity)}`.includes('*')
 const matches = (filter: Simple, event: Seen): boolean =>
   (['entity', 'fact', 'scope'] as const).every((key) => admits(filter[key], event[key])) &&
   (filter.tags?.all ?? []).every((tag) => event.tags.includes(tag))
@@ -114,7 +116,7 @@ function drawer(random: (below: number) => number) {
     }))
   }
   const filter = (): Simple => ({
-    ...maybe(2, { entity: pick([...ENTITIES, 'a/*', 'b/*']) }),
+    ...maybe(2, { entity: pick([...ENTITIES, { prefix: 'a/' }, { prefix: 'b/' }]) }),
     ...maybe(2, { fact: pick(FACTS) }),
     ...maybe(6, { scope: 's' }),
     ...maybe(4, { tags: { all: [pick(TAGS)] } }),

@@ -110,7 +110,7 @@ const missing = await misses()
 const stored = new Set((await store.all().toArray()).map(({ id }) => id))
 const halves = appends.filter(({ events }) => stored.has(events[0].id) !== stored.has(events[1].id)).length
 for (const { events } of rejected()) await store.append(events)
-const events = await store.query({ entity: 'e*' }).count()
+const events = await store.query({ entity: { prefix: 'e' } }).count()
 const verified = (await store.verify()).ok
 await store.close()
 console.log(JSON.stringify({

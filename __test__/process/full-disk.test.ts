@@ -12,7 +12,7 @@ import { allowWarnings } from '../helpers/warnings.js'
 
 const MiB = 1 << 20
 const FULL = { code: 'ERR_DISK_FULL', written: false }
-const OLD = { entity: 'old:*' }
+const OLD = { entity: { prefix: 'old:' } }
 
 /** About 100 kB, of which a tenth stays, so that every segment has to be rewritten. */
 const batch = Array.from({ length: 100 }, (_, nth) => ({
@@ -40,7 +40,7 @@ async function appendUntilFull(store: Store): Promise<number> {
 
 async function expectRecovered(store: Store, batches: number): Promise<void> {
   expect(await store.query(OLD).count()).toBe(0)
-  expect(await store.query({ entity: 'kept:*' }).count()).toBe(10 * batches)
+  expect(await store.query({ entity: { prefix: 'kept:' } }).count()).toBe(10 * batches)
   // The old files are freed in the background.
   for (let nth = 0; nth < 10; nth++) await vi.waitFor(() => store.append(batch), 10_000)
   expect(await store.verify()).toMatchObject({ ok: true })
@@ -139,7 +139,7 @@ describe.runIf(canMount)('on a full disk', () => {
       [path],
     )
     for (const words of [
-      ['delete', path, '--entity', OLD.entity, '--yes'],
+      ['delete', path, '--entity', 'old:*', '--yes'],
       ['compact', path],
     ]) {
       fillDisk(disk)

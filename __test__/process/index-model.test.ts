@@ -128,7 +128,7 @@ async function runModel(seed: number, options: StoreOptions): Promise<void> {
       (await read({ orderBy: 'clock' })).sort((a, b) => a - b),
       step,
     ).toEqual(all)
-    const ofSome = filters.map((filter) => ({ ...filter, entity: 'e1*' }))
+    const ofSome = filters.map((filter) => ({ ...filter, entity: { prefix: 'e1' } }))
     const some = new Set(positions(events.filter(({ entity }) => entity.startsWith('e1'))))
     expect(positions(await one.query(ofSome).toArray()), step).toEqual(
       all.filter((position) => some.has(position)),

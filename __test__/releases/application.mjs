@@ -40,7 +40,7 @@ const FILTERS = {
   plain: (at) => ({
     needs: 'state',
     match: {
-      entity: `${at}/*`,
+      entity: { prefix: `${at}/` },
       fact: ['noted', 'seen'],
       scope: 'eu/*',
       tags: { all: ['red'] },
@@ -67,13 +67,13 @@ const FILTERS = {
   }),
   long: (at) => ({
     needs: 'exactNumbers',
-    match: { entity: `${at}/*`, payload: { id: 2n ** 60n + 1n } },
+    match: { entity: { prefix: `${at}/` }, payload: { id: 2n ** 60n + 1n } },
     hit: () => json('{"id":1152921504606846977}'),
     miss: json('{"id":1152921504606846976}'),
   }),
   exact: (at) => ({
     needs: 'exactNumbers',
-    match: { entity: `${at}/*`, payload: { small: 7n, round: 10n ** 18n } },
+    match: { entity: { prefix: `${at}/` }, payload: { small: 7n, round: 10n ** 18n } },
     hit: () => json('{"small":7,"round":1000000000000000000}'),
     miss: json('{"small":7,"round":1000000000000000001}'),
   }),

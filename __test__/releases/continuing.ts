@@ -161,11 +161,11 @@ const checkpoints: Check = async (store, { has }) => {
     for (const event of [miss, hit(2)]) await store.append(event)
     expect(await handledBy(store, name, match)).toEqual([`${name}/1@2`, `${name}/1@4`])
   }
-  expect(await handledBy(store, 'rewound', { entity: 'job:*' })).toHaveLength(3)
+  expect(await handledBy(store, 'rewound', { entity: { prefix: 'job:' } })).toHaveLength(3)
 }
 
 const failures: Check = async (store, { has }) => {
-  const [jobs, bad] = [{ entity: 'job:*' }, ['job:bad@0', 'job:bad@1']]
+  const [jobs, bad] = [{ entity: { prefix: 'job:' } }, ['job:bad@0', 'job:bad@1']]
   expect(await handledBy(store, 'parking', jobs)).toEqual([])
   expect(await store.consumers.retry('parking')).toBe(1)
   expect(await handledBy(store, 'parking', jobs)).toEqual(bad)
@@ -212,7 +212,7 @@ const pullConsumers: Check = async (store) => {
 }
 
 const timers: Check = async (store) => {
-  const [match, due] = [{ entity: 'timer:*' }, { at: 'payload.at' }]
+  const [match, due] = [{ entity: { prefix: 'timer:' } }, { at: 'payload.at' }]
   for (const [name, options, expected] of [
     ['timed', { due }, ['timer:past']],
     ['timed-workers', { due, distribute: true }, ['timer:past']],

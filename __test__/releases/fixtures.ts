@@ -29,6 +29,12 @@ export const slowUnlessNewest = (release: string) => ({
 const reworded = (readings: string): string =>
   readings.replaceAll('personal data of its event.', 'personal data that it may have quoted.')
 
+/** Up to 0.4.0, the filters that a store reported had a final star for a prefix. */
+const respelled = (key: string, value: unknown): unknown =>
+  key === 'entity' && Array.isArray(value)
+    ? value.map((one) => (one.endsWith?.('*') ? { prefix: one.slice(0, -1) } : one))
+    : value
+
 /** A fixture, unpacked into a temporary folder. */
 export class Fixture {
   readonly folder = temporaryFolder()
@@ -39,6 +45,7 @@ export class Fixture {
     this.has = featuresOf(release)
     this.readings = JSON.parse(
       reworded(readFileSync(join(FOLDER, release, `${name}.json`), 'utf8')),
+      respelled,
     )
     unpack(readFileSync(join(FOLDER, release, `${name}.br`)), this.folder)
   }

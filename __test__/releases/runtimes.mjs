@@ -15,7 +15,7 @@ export async function runProgram({ entry, bun }, runtime, path, code) {
     const failure = ({ code, unreadableStates }) => ({ code, unreadableStates })
     const load = (entity, options) => store.load(list, entity, options).then(({ state }) => state, failure)
     const project = (options) => {
-      const projection = store.project(list, { entity: 'item:*', clock: { from: new Date(0) } }, options)
+      const projection = store.project(list, { entity: { prefix: 'item:' }, clock: { from: new Date(0) } }, options)
       return projection.upTo().catch(failure).finally(() => projection.close())
     }
     console.log(JSON.stringify((await (async () => { ${code} })()) ?? null))
@@ -31,7 +31,7 @@ export async function runProgram({ entry, bun }, runtime, path, code) {
 export const EXPIRE = `await add('item:1', 'a', 'b', 'c')
   await store.snapshots.save('item:1', { name: 'list', metadata: new Set([1]), ...(await store.load(list, 'item:1')) })
   await project()
-  await store.retention.set({ name: 'items', match: { entity: 'item:*' }, behindSnapshot: 'list' })
+  await store.retention.set({ name: 'items', match: { entity: { prefix: 'item:' } }, behindSnapshot: 'list' })
   await add('other:1', 'x')
   return store.stream('item:1').count()`
 export const TWO_PEOPLE = `await add('item:1', 'ada@example.org', 'kept'); await add('item:2', 'bob@example.org')

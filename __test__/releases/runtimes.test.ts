@@ -56,12 +56,12 @@ describe.runIf(hasTools).each([
 
   test('the state of a query with expired events is not replaced by one that omits them', async () => {
     const path = temporaryFolder()
-    const query = "await load({ entity: 'item:*' })"
+    const query = "await load({ entity: { prefix: 'item:' } })"
     await runOn(
       saver,
       path,
       `await add('item:1', 'a', 'b', 'c'); ${query}; await store.snapshots.save('item:1', { version: 2, state: 0 })
-      await store.retention.set({ name: 'items', match: { entity: 'item:*' }, maxCount: 1 })
+      await store.retention.set({ name: 'items', match: { entity: { prefix: 'item:' } }, maxCount: 1 })
       for (const { name } of await store.problems()) await store.retention.release(name)`,
     )
     const refused = `try { return ${query} } catch ({ code }) { return code }`

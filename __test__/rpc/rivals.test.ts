@@ -17,7 +17,7 @@ vi.setConfig({ testTimeout: 120_000 })
 const HOT = 'acme/hot'
 const count: Fold<number> = { name: 'count', initial: () => 0, apply: (n) => n + 1 }
 const counted = (before: number) => ({ fact: 'counted', payload: before })
-const ACME = { entity: 'acme/*' }
+const ACME = { entity: { prefix: 'acme/' } }
 
 const three = <T>(make: () => Promise<T>): Promise<T[]> => Promise.all([make(), make(), make()])
 
@@ -119,7 +119,7 @@ test('commands with one attempt queue from the start', async () => {
 
 test("a tenant's locks, however many, do not make another tenant queue", async () => {
   const connect = await serve(await sharing()())
-  const [acme, globex] = [await connect(ACME), await connect({ entity: 'globex/*' })]
+  const [acme, globex] = [await connect(ACME), await connect({ entity: { prefix: 'globex/' } })]
   const names = [HOT, ...Array.from({ length: 200 }, (_, nth) => `globex/${nth}`)]
   const leave = gate()
   let entered = 0

@@ -69,7 +69,7 @@ const COMMANDS: Record<string, (client: Store) => Promise<{ state: number }>> = 
 const CLIENTS: Record<string, () => Promise<Store>> = {
   'a client': async () => setUp(await plainStore()),
   'a client of a node': async () => setUp((await nodeOf(new MemoryJournal())).store),
-  'a limited client': async () => setUp(await plainStore(), { entity: 'acme/*' }),
+  'a limited client': async () => setUp(await plainStore(), { entity: { prefix: 'acme/' } }),
   'a client that encrypts': async () =>
     setUp(await plainStore(), {}, { encryption: { keys, vault: await memoryVault() } }),
   async 'a client of a store with deleted and expired events'() {
@@ -138,7 +138,7 @@ test('a snapshot that the fold cannot use costs one more read', async () => {
 
 test('a limited client does not decide on a state in its memory that a deletion has outdated', async () => {
   const store = await plainStore()
-  const client = await setUp(store, { entity: 'acme/*' })
+  const client = await setUp(store, { entity: { prefix: 'acme/' } })
   await client.append(Array.from({ length: 60 }, () => ({ entity: ORDER, ...ITEM })))
   expect((await client.load(total, ORDER)).state).toBe(62)
   await store.redact(ORDER)
@@ -180,7 +180,7 @@ test('the commands of one tick share their calls, and each gets its own events',
   })
 })
 
-test.each([{}, { entity: 'acme/*' }])(
+test.each([{}, { entity: { prefix: 'acme/' } }])(
   'the commands on one entity share a call, with the limits %j',
   async (limits) => {
     const client = await setUp(await plainStore(), limits)

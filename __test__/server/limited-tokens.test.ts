@@ -367,7 +367,7 @@ test('each restriction reads what the whole store has for the same filter', {
   const { url } = await served({ store: whole, jwt: { secret: fileWith(SECRET) } })
   const entities = (await whole.entities().toArray()).map(({ entity }) => entity)
   for (const limits of [
-    { entity: 't1/*' },
+    { entity: { prefix: 't1/' } },
     { scope: 's2/*' },
     { entity: [{ glob: 't?/e3' }, 't0/e0'], scope: { glob: '*x1' } },
     { entity: [] },
@@ -380,7 +380,7 @@ test('each restriction reads what the whole store has for the same filter', {
     for (const filter of [
       {},
       { fact: 'f1' },
-      { entity: 't0/*' },
+      { entity: { prefix: 't0/' } },
       { scope: 's2/x1' },
       { tags: { any: ['g7'] } },
       { payload: { n: 3 } },
@@ -519,7 +519,7 @@ test('a tenant knows of its expired events, also after a compaction', async () =
   const store = restricted(whole)
   await eventually(async () => {
     await whole.retention.delete('all')
-    await whole.retention.set({ name: 'all', match: { entity: '*' }, maxAgeMs: 1 })
+    await whole.retention.set({ name: 'all', match: { entity: { prefix: '' } }, maxAgeMs: 1 })
     expect(await whole.all().count()).toBe(0)
   })
   for (const _ of ['before', 'after']) {

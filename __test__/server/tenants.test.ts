@@ -71,7 +71,7 @@ describe('the entities of a tenant', () => {
       { fact: 'made' },
       { metadata: { n: 1 } },
       { entity: ALL },
-      { entity: '*' },
+      { entity: { prefix: '' } },
     ]) {
       expect((await store.query(filter).toArray()).map(({ entity }) => entity)).toEqual(thrice)
       expect(await store.query(filter).count()).toBe(thrice.length)
@@ -174,7 +174,11 @@ describe('deletions', () => {
     const removeRivals = async (): Promise<void> => {
       await store.delete('rival/1')
       await store.redact('rival/2')
-      await setAndRelease(store, { name: 'rule', match: { entity: 'rival/*' }, maxCount: 1 })
+      await setAndRelease(store, {
+        name: 'rule',
+        match: { entity: { prefix: 'rival/' } },
+        maxCount: 1,
+      })
       await eventually(async () => expect(await store.stream('rival/3').count()).toBe(1))
     }
     return { ...server, removeRivals }

@@ -6,21 +6,7 @@ import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { appending, clientOf, proposed } from './grpc-clients.js'
 import { bareClient } from './kurrent/bare.js'
-import { bearer, PLACED, served } from './servers.js'
-import { fileWith, SECRET, signed } from './signing.js'
-
-test('a condition on an item of a list warns once, whatever the token', async () => {
-  const { call } = await served({ jwt: { secret: fileWith(SECRET) } })
-  const warnings = await warningsOf('TETRALOG_FILTER', async () => {
-    for (const entity of ['a', 'b']) {
-      const headers = bearer(signed({ tetralog: { right: 'append', entity } }))
-      const events = [{ entity, fact: 'f', payload: { emails: ['x'] } }]
-      const body = { events, unless: { match: { fact: 'f', payload: { emails: 'x' } } } }
-      expect((await call('/events', { method: 'POST', headers, body })).status).toBe(201)
-    }
-  })
-  expect(warnings).toEqual([expect.stringContaining('payload.emails is a list')])
-})
+import { PLACED } from './servers.js'
 
 const POST = {
   method: 'POST',

@@ -104,7 +104,7 @@ function checkRefusal(refused: Call, claims: readonly Claim[], notes: readonly M
 async function checkErasures(store: Store, notes: readonly MemberNote[]): Promise<void> {
   const sorted = (subjects: readonly string[]) => [...new Set(subjects)].sort()
   const begun = sorted(notes.filter(({ is }) => is === 'erasing').map(({ subject }) => subject))
-  const records = await store.query({ entity: 'member:*', fact: 'forgotten' }).toArray()
+  const records = await store.query({ entity: { prefix: 'member:' }, fact: 'forgotten' }).toArray()
   expect(records.map(({ entity }) => entity).sort(), 'the recorded erasures').toEqual(begun)
   for (const { subject, position } of notes.filter(({ is }) => is === 'erased'))
     expect(records.find(({ entity }) => entity === subject)?.position).toBe(position)

@@ -62,7 +62,7 @@ export const withoutErased = (events, erased) =>
  * events and lack later ones. It is therefore repeated if any of its events have expired by its end.
  */
 export async function readEvents(store, lane) {
-  const [entity, fact] = [`${lane}/*`, Object.keys(EMPTY.expirable)]
+  const [entity, fact] = [{ prefix: `${lane}/` }, Object.keys(EMPTY.expirable)]
   for (;;) {
     const events = await store.query({ entity }).toArray()
     const expirable = events.filter((event) => fact.includes(event.fact))

@@ -283,7 +283,7 @@ export const OPERATIONS = {
       return entity && { entity, number: payload.number }
     },
     async run({ number }, lane) {
-      const match = { entity: `${lane.name}/*`, fact: 'registered', payload: { number } }
+      const match = { entity: { prefix: `${lane.name}/` }, fact: 'registered', payload: { number } }
       await lane.post('/deletions', jsonOf({ match }), lane.asAdmin)
     },
     apply: (state, args) =>

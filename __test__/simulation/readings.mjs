@@ -50,7 +50,7 @@ export const READINGS = {
       entities.filter((entity) => tenantOf(entity) !== tenantOf(name)),
       [],
     )
-    assert.equal(await tenant.query({ entity: `${other}/*` }).count(), 0)
+    assert.equal(await tenant.query({ entity: { prefix: `${other}/` } }).count(), 0)
     for (const entity of [`${other}/0/meter`, `$$${other}/0/meter`]) {
       const event = { entity, fact: 'sampled', payload: { place: 'elsewhere' } }
       const error = await tenant.append(event).then(assert.fail, (error) => error)
@@ -150,7 +150,11 @@ export const READINGS = {
       lane.scratch,
       `${randomUUID()}${lane.pick(['', '.gz', hasZstd ? '.zst' : ''])}`,
     )
-    await lane.store.export(file, { format, match: { entity: `${lane.name}/*` }, partial: true })
+    await lane.store.export(file, {
+      format,
+      match: { entity: { prefix: `${lane.name}/` } },
+      partial: true,
+    })
     assertNoPlaintextInFile(file)
     await using(await Store.memory({ encryption: lane.encryption }), async (copy) => {
       await copy.import(file, { format })

@@ -161,7 +161,7 @@ test('another definition with the same name and revision is refused', async () =
   await rejectedArgument(() => counting(store, database, { match, apply() {} }), 'options.name')
   await first.close()
   await rejectedArgument(
-    () => counting(store, database, { match: { entity: 'c:*' } }),
+    () => counting(store, database, { match: { entity: { prefix: 'c:' } } }),
     'options.name',
   )
   await counting(store, database, { match: [{ fact: ['f'], entity: ['b', 'a'] }], apply() {} })

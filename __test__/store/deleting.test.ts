@@ -113,7 +113,7 @@ onEachBackend((make) => {
 
     test('refuses what matches everything, and what it cannot use', async () => {
       await rejectedArgument(() => store.delete({}), 'match')
-      await rejectedArgument(() => store.delete({ entity: '*' }), 'match')
+      await rejectedArgument(() => store.delete({ entity: { prefix: '' } }), 'match')
       await rejectedArgument(() => store.delete({ fact: 'f0' }, { expect: 1 }), 'options.expect')
       await rejectedArgument(() => store.delete(store.query({ fact: 'f0' }).limit(1)), 'match')
       expect(await left()).toHaveLength(6)

@@ -133,7 +133,7 @@ testOfWriter('snapshots are found among many others, also under the longest name
   // The index of the state log is in a file after the closing.
   await store.close()
   const second = await open()
-  await expire(second, { match: { entity: ['e1*', 'e5*', 'é*'] } })
+  await expire(second, { match: { entity: [{ prefix: 'e1' }, { prefix: 'e5' }, { prefix: 'é' }] } })
   const left = await Promise.all(entities.map((entity) => second.stream(entity).count()))
   expect(left).toEqual(
     entities.map((name, nth) => (isEncrypted(nth) || /^e[^15]/.test(name) ? 10 : 5)),

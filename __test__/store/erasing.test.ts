@@ -76,7 +76,7 @@ test('nothing is left of a person in the log, in snapshots and in what was set a
   const store = await openStore(folder, { segmentMaxBytes: 2 ** 20, durability: 'none' })
   await fill(store)
   await store.load(letters, PERSON.entity)
-  await store.load(letters, [{ entity: 'customer:*' }])
+  await store.load(letters, [{ entity: { prefix: 'customer:' } }])
   await store.snapshots.save(PERSON.entity, { version: 3, state: { name: PERSON.name } })
   await store.meta.set(PERSON.name, PERSON.letter)
   await store.meta.set(PERSON.name, undefined)

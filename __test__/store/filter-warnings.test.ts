@@ -1,8 +1,8 @@
 // Filters that are valid, but miss the events that they are meant for.
 import { expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
-import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { nextWarning, warningsOf } from '../helpers/warnings.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { nextWarning } from '../helpers/warnings.js'
 
 const [entity, fact] = ['a', 'registered']
 const match = { fact, payload: { email: 'x' } }
@@ -32,28 +32,4 @@ test.each<[string, (store: Store) => unknown]>([
     .count()
   await use(store)
   expect(await warning).toMatch(/on 'email' misses older 'registered' .* 'mail'/)
-})
-
-test('a condition on an item of a list warns once', async () => {
-  const store = await memoryStore()
-  const append = (stored: unknown, wanted: string | string[]) =>
-    warningsOf('TETRALOG_FILTER', () =>
-      store.append(
-        { entity, fact, payload: { user: { email: stored }, others: [wanted] } },
-        { unless: { match: { fact, payload: { user: { email: wanted } } } } },
-      ),
-    )
-  expect(await append('a', ['a', 'b'])).toEqual([])
-  expect(await append(['c'], 'c')).toEqual([
-    expect.stringContaining('payload.user.email is a list'),
-  ])
-  expect(await append(['c'], 'c')).toEqual([])
-})
-
-test('a rounded 64-bit id warns once for its field', async () => {
-  const store = await memoryStore()
-  const find = (...snowflake: (number | bigint)[]) =>
-    warningsOf('TETRALOG_FILTER', () => store.query({ payload: { snowflake } }).count())
-  expect(await find(2 ** 53 - 1, 2n ** 60n, 6e23)).toEqual([])
-  expect(await find(2 ** 60, 2 ** 61)).toEqual([expect.stringContaining('Pass a bigint')])
 })

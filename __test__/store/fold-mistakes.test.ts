@@ -126,12 +126,12 @@ describe('sharing alone is no mistake:', () => {
 
   test("a projection may fill the program's own Map, also after a rebuild or when it was emptied", async () => {
     const versions = new Map<string, number>()
-    const project = (entity: string) =>
+    const project = (entity: string | { prefix: string }) =>
       store.project(
         { initial: () => versions, apply: (all, e) => void all.set(e.entity, e.version) },
         { entity },
       )
-    const first = project('*')
+    const first = project({ prefix: '' })
     await first.upTo()
     await store.delete('b')
     await store.compact()

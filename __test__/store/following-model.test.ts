@@ -20,10 +20,13 @@ const filters: readonly {
 }[] = [
   { filter: {}, wants: () => true },
   { filter: { entity: 'e1' }, wants: ({ entity }) => entity === 'e1' },
-  { filter: { entity: 'e*', fact: 'f2' }, wants: ({ fact }) => fact === 'f2' },
+  { filter: { entity: { prefix: 'e' }, fact: 'f2' }, wants: ({ fact }) => fact === 'f2' },
   { filter: { fact: ['f0', 'f3'] }, wants: ({ fact }) => fact === 'f0' || fact === 'f3' },
   { filter: { scope: 's/*' }, wants: ({ scope }) => scope === 's/1' },
-  { filter: { tags: { all: ['t'] }, entity: 'e*' }, wants: ({ tags }) => tags !== undefined },
+  {
+    filter: { tags: { all: ['t'] }, entity: { prefix: 'e' } },
+    wants: ({ tags }) => tags !== undefined,
+  },
   { filter: { fact: 'never' }, wants: () => false },
 ]
 

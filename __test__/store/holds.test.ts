@@ -245,18 +245,20 @@ describe('a fold over a query', () => {
   })
 
   test('without facts is not failed by the purge of another kind of entity', async () => {
-    const ORDERS = [{ entity: 'order:*' }, { fact: 'never' }]
+    const ORDERS = [{ entity: { prefix: 'order:' } }, { fact: 'never' }]
     await store.append([old('order:1'), old('session:1'), old('session:1'), old('session:2')])
-    await left({ match: { entity: 'session:*' } })
+    await left({ match: { entity: { prefix: 'session:' } } })
     await store.compact()
     await reopen()
     const orders = store.project(count, ORDERS)
     expect(await orders.upTo()).toBe(1)
-    expect((await store.load(count, [{ entity: 'order:*' }])).state).toBe(1)
+    expect((await store.load(count, [{ entity: { prefix: 'order:' } }])).state).toBe(1)
     await store.delete('order:1')
     expect(await orders.upTo()).toBe(0)
-    for (const entity of ['session:*', 'session:1*', 'ses*'])
-      await expect(store.load(count, [...ORDERS, { entity }])).rejects.toMatchObject(HIDDEN)
+    for (const prefix of ['session:', 'session:1', 'ses'])
+      await expect(store.load(count, [...ORDERS, { entity: { prefix } }])).rejects.toMatchObject(
+        HIDDEN,
+      )
   })
 
   test('holds nothing beside the projection whose state it loads', async () => {

@@ -159,7 +159,7 @@ test('a repetition of something deleted says so, and stores nothing', async () =
     )
   await store.append(registered)
   await execute()
-  await store.delete({ entity: 'customer:*' })
+  await store.delete({ entity: { prefix: 'customer:' } })
   for (const compacts of [false, true]) {
     if (compacts) await store.compact()
     expect(await store.append(registered)).toMatchObject({ duplicate: true, deleted: true })

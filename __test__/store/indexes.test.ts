@@ -18,7 +18,6 @@ import {
   temporaryFolder,
   testOfWriter,
 } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -126,13 +125,12 @@ describe('definitions', () => {
 
 onEachBackend((make) => {
   test('an index compares values as filters do', async () => {
-    allowWarnings('TETRALOG_FILTER')
     const store = await make()
     await store.indexes.create({ name: 'b', on: 'payload.a.b' })
     const spellings = new Map<number | string | boolean | null, string[]>([
       [1, ['1', '1.0', '10e-1']],
       [0, ['0', '-0', '1e-400']],
-      [2 ** 53, ['9007199254740992', '9007199254740993']],
+      [0.1, ['0.1', '0.100000000000000001']],
       ['1', ['"1"', '"\\u0031"']],
       ['😀', ['"😀"', '"\\ud83d\\uDE00"']],
       ['', ['""']],

@@ -11,7 +11,10 @@ test('queries and readings show what they read', async () => {
   const store = await memoryStore()
   const shown = {
     all: store.query(),
-    one: store.query({ fact: 'placed', entity: 'order:*' }).backwards().limit(5),
+    one: store
+      .query({ fact: 'placed', entity: { prefix: 'order:' } })
+      .backwards()
+      .limit(5),
     nested: store
       .query([{ scope: { exact: 'a*' } }, { payload: { lines: { sku: [7, 8] } } }])
       .until(new Date('2026-01-02')),
@@ -22,7 +25,7 @@ test('queries and readings show what they read', async () => {
   }
   expect(Object.values(shown).map(inOneLine)).toEqual([
     'Query {}',
-    "Query { filters: { entity: 'order:*', fact: 'placed' }, backwards: true, limit: 5 }",
+    "Query { filters: { entity: { prefix: 'order:' }, fact: 'placed' }, backwards: true, limit: 5 }",
     "Query { filters: [ { scope: { exact: 'a*' }, clock: { to: 2026-01-02T00:00:00.000Z } }, { payload: { lines: { sku: [ 7, 8 ] } }, clock: { to: 2026-01-02T00:00:00.000Z } } ] }",
     "Reading { of: 'events', entity: 'order:1', after: 3 }",
     "Reading { of: 'facts', prefix: 'p' }",

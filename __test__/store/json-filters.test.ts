@@ -7,7 +7,6 @@ import { matchesJson } from '../helpers/json-match.js'
 import { rejected } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, onEachBackend, positions } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const JSON_TYPE = 'application/json'
 
@@ -75,7 +74,7 @@ const { text } = fc.letrec<{ text: string; value: string }>((tie) => {
 })
 
 const scalars = SCALARS.map((text): string | number | boolean | null => JSON.parse(text)).filter(
-  (value) => typeof value !== 'number' || Number.isFinite(value),
+  (value) => typeof value !== 'number' || Math.abs(value) <= Number.MAX_SAFE_INTEGER,
 )
 const wanted = fc.letrec<{ members: JsonMatch }>((tie) => ({
   members: fc
@@ -100,7 +99,6 @@ async function found(store: Store, filter: Filter): Promise<number[]> {
 
 describe('a filter on payloads agrees with JSON.parse', () => {
   test('for any JSON, whole or broken', async () => {
-    allowWarnings('TETRALOG_FILTER')
     const store = await memoryStore()
     const property = fc.asyncProperty(
       fc.array(text, { minLength: 1, maxLength: 30 }),
@@ -121,13 +119,13 @@ describe('a filter on payloads agrees with JSON.parse', () => {
   })
 
   test('for numbers of any length', async () => {
-    allowWarnings('TETRALOG_FILTER')
     const store = await memoryStore()
     const digits = fc.stringMatching(/^-?[1-9][0-9]{0,25}(\.[0-9]{1,30})?(e[+-]?[0-9]{1,2})?$/)
     const property = fc.asyncProperty(fc.array(digits, { minLength: 1 }), async (numbers) => {
       const { position } = await store.append(numbers.map((n) => raw(`{"n":${n}}`)))
       for (const [i, number] of numbers.entries()) {
-        const filter = { payload: { n: Number(number) } }
+        const n = Number.isSafeInteger(Math.trunc(+number)) ? +number : [{ rawJSON: number }]
+        const filter = { payload: { n } }
         expect(positions(await store.query(filter, { from: position }).toArray())).toContain(
           position + i,
         )

@@ -9,7 +9,6 @@ import { parseExact } from '../../src/log/codec/exact-numbers.js'
 import { JsonText } from '../../src/log/codec/json.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const [ADA, BOB] = [1420000000000000001n, 1420000000000000002n]
 const ROUND = 1420000000000000000n
@@ -36,14 +35,11 @@ const linesOf = (...lines: string[]) => Readable.from([Buffer.from(lines.join('\
 
 describe('a filter', () => {
   test.each([false, true])('compares every digit (with an index: %s)', async (isIndexed) => {
-    allowWarnings('TETRALOG_FILTER')
     const store = await storeOfAuthors()
     if (isIndexed) await store.indexes.create({ name: 'author', on: 'payload.author' })
     expect(await authorsOf(store, { payload: { author: BOB } })).toEqual([BOB])
     expect(await authorsOf(store, { payload: { author: [ADA, 7n, 'x'] } })).toEqual([ADA])
     expect(await authorsOf(store, { payload: { author: ROUND } })).toEqual([ROUND])
-    // A number matches all that JavaScript reads as that number.
-    expect(await authorsOf(store, { payload: { author: Number(BOB) } })).toEqual([ADA, BOB, ROUND])
     const unless = (author: bigint) => ({ unless: { match: { payload: { author } } } })
     await store.append(written('{}', '1'), unless(BOB + 1n))
     await expect(store.append(written('{}'), unless(BOB))).rejects.toMatchObject({
@@ -65,11 +61,12 @@ describe('a filter', () => {
   })
 })
 
-test('a deletion takes the events of one id, and refuses a number that may be rounded', async () => {
-  allowWarnings('TETRALOG_FILTER')
+test('a deletion takes the events of one id, and every filter refuses a number that may be rounded', async () => {
   const store = await storeOfAuthors()
   const rounded = { payload: { author: Number(ADA) } }
   for (const call of [
+    async () => store.query(rounded),
+    () => store.append(written('{}'), { unless: { match: rounded } }),
     () => store.delete(rounded),
     () => store.redact([{ fact: 'other' }, rounded]),
     () => store.delete({ metadata: { by: { id: [1, -(2 ** 53)] } } }),

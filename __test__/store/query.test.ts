@@ -2,9 +2,6 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { clock, type Filter, type QueryOptions, type Store } from '../../index.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { onEachBackend, positions } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_NO_PATTERN')
 
 const at = (ms: number) => clock.fromMs(ms)
 
@@ -36,9 +33,9 @@ onEachBackend((make) => {
 
     test('takes entities as names and as prefixes', async () => {
       expect(await find({ entity: 'user:1' })).toEqual([0, 2])
-      expect(await find({ entity: 'user:*' })).toEqual([0, 1, 2, 5, 6])
-      expect(await find({ entity: 'user*' })).toEqual([0, 1, 2, 3, 5, 6])
-      expect(await find({ entity: '*' })).toEqual([0, 1, 2, 3, 4, 5, 6])
+      expect(await find({ entity: { prefix: 'user:' } })).toEqual([0, 1, 2, 5, 6])
+      expect(await find({ entity: { prefix: 'user' } })).toEqual([0, 1, 2, 3, 5, 6])
+      expect(await find({ entity: { prefix: '' } })).toEqual([0, 1, 2, 3, 4, 5, 6])
       expect(await find({ entity: ['order:1', 'users'] })).toEqual([3, 4])
       expect(await find({ entity: { prefix: 'user:1' } })).toEqual([0, 2, 6])
       expect(await find({ entity: { exact: 'user:*' } })).toEqual([])
@@ -50,7 +47,7 @@ onEachBackend((make) => {
       expect(await find({ scope: 'org:acme/*' })).toEqual([1, 2, 4, 6])
       expect(await find({ scope: 'org:acme/eng/*' })).toEqual([2, 4])
       expect(await find({ scope: '' })).toEqual([0])
-      expect(await find({ scope: '*' })).toEqual([0, 1, 2, 3, 4, 5, 6])
+      expect(await find({ scope: { prefix: '' } })).toEqual([0, 1, 2, 3, 4, 5, 6])
       expect(await find({ scope: ['org:other', 'org:acme2'] })).toEqual([3, 5])
       expect(await find({ scope: { exact: 'org:acme/*' } })).toEqual([])
     })
@@ -58,7 +55,6 @@ onEachBackend((make) => {
     test('takes facts literally', async () => {
       expect(await find({ fact: 'created' })).toEqual([0, 1, 4, 6])
       expect(await find({ fact: ['renamed', 'counted'] })).toEqual([2, 3, 5])
-      expect(await find({ fact: '*' })).toEqual([])
     })
 
     test('takes tags: any of, all of, and both', async () => {
@@ -78,7 +74,9 @@ onEachBackend((make) => {
     })
 
     test('matches if every coordinate does', async () => {
-      expect(await find({ entity: 'user:*', fact: 'created', scope: 'org:acme/*' })).toEqual([1, 6])
+      expect(
+        await find({ entity: { prefix: 'user:' }, fact: 'created', scope: 'org:acme/*' }),
+      ).toEqual([1, 6])
       expect(
         await find({ fact: 'renamed', tags: { all: ['vip'] }, clock: { to: at(30) } }),
       ).toEqual([5])
@@ -91,13 +89,7 @@ onEachBackend((make) => {
 
     test('with an empty list matches nothing', async () => {
       expect(await find([])).toEqual([])
-      for (const filter of [
-        { entity: [] },
-        { fact: [] },
-        { scope: [] },
-        { tags: { any: [] } },
-        { tags: { all: [] } },
-      ]) {
+      for (const filter of [{ entity: [] }, { fact: [] }, { scope: [] }, { tags: { any: [] } }]) {
         expect(await find(filter)).toEqual([])
         expect(await store.query(filter).count()).toBe(0)
       }
@@ -147,7 +139,7 @@ onEachBackend((make) => {
 
   describe('the builder', () => {
     test('finds what the filter finds', async () => {
-      const query = store.query().fact('created').entity('user:*').scope('org:acme/*')
+      const query = store.query().fact('created').entity({ prefix: 'user:' }).scope('org:acme/*')
       expect(positions(await query.toArray())).toEqual([1, 6])
       expect(positions(await query.tagged('new').tagged('vip').toArray())).toEqual([1])
       expect(positions(await store.query().since(at(40)).until(at(50)).toArray())).toEqual([0, 4])

@@ -3,9 +3,6 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { refusedArgument, rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, onEachBackend, positions, versions } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_NO_PATTERN')
 
 const MIB = 1024 * 1024
 
@@ -223,13 +220,6 @@ onEachBackend((make) => {
       expect((await store.latest('a'))?.version).toBe(1)
       expect(await store.version('a')).toBe(1)
       expect(await store.exists('b')).toBe(true)
-    })
-
-    test('take names literally', async () => {
-      expect(await store.latest('*')).toBeUndefined()
-      expect(await store.version('a*')).toBe(-1)
-      expect(await store.exists('*')).toBe(false)
-      expect(await store.stream('*').count()).toBe(0)
     })
 
     test('find names of any script and length, even if the memory for answers is almost full', async () => {

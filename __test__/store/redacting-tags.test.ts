@@ -35,7 +35,10 @@ test('an id takes one event, and is refused if entities share it', async () => {
     { ...USER, entity: 'user:2', id },
   ])
   await rejectedArgument(() => store.delete({ id }), 'match.id')
-  await rejectedArgument(() => store.redact({ id, entity: 'user:*' }, { dryRun: true }), 'match.id')
+  await rejectedArgument(
+    () => store.redact({ id, entity: { prefix: 'user:' } }, { dryRun: true }),
+    'match.id',
+  )
   expect(await store.redact({ id: own })).toMatchObject({ events: 1 })
   const first = await store.delete({ id, entity: 'user:2' })
   expect(await store.delete({ id })).toMatchObject({ events: 1 })
@@ -54,7 +57,7 @@ test('the ids of one filter do not widen the entities of another', async () => {
     { ...USER, entity: 'other', id: x },
     { ...USER, entity: 'other', id: y },
   ])
-  await store.delete([{ id: [x, y], entity: 'user:*' }, { id: x }])
+  await store.delete([{ id: [x, y], entity: { prefix: 'user:' } }, { id: x }])
   expect(positions(await store.all().toArray())).toEqual([2])
 })
 

@@ -50,7 +50,7 @@ describe('a filter on a searchable field', () => {
     expect(await found({ phones: 2, plan: 'paid' })).toBe('b')
     expect(await found({ email: [ADA, 'b', '1'], phones: [1, 9] })).toBe('a')
     expect(await found({ email: [ADA, 'b', '1'] }, { tags: { any: ['y', 'z'] } })).toBe('c')
-    expect(await found({ email: ADA }, { tags: { all: [] } })).toBe('')
+    expect(await found({ email: ADA }, { tags: { any: [] } })).toBe('')
     expect(
       await entitiesOf(
         store

@@ -21,13 +21,13 @@ async function storeWithOwnEvents(): Promise<Store> {
 test.each<[Filter[], string[]]>([
   [[{}], ['placed', '$own']],
   [
-    [{ entity: '*' }, { scope: '' }],
+    [{ entity: { prefix: '' } }, { scope: '' }],
     ['placed', '$own'],
   ],
   [[{ fact: { glob: '*' } }], ['placed', '$own']],
   [[{ fact: '$again' }], ['$again']],
   [
-    [{}, { entity: '$consumer/*' }],
+    [{}, { entity: { prefix: '$consumer/' } }],
     ['placed', '$again', '$own'],
   ],
   [[{ fact: { glob: '$*' } }], ['$metadata', '$again', '$own']],

@@ -16,7 +16,7 @@ export async function sql(
   const common = { name: 'orders', reset() {}, remove() {} }
   await projectInto(store, pool, {
     ...common,
-    match: { entity: 'order:*', fact: 'placed' },
+    match: { entity: { prefix: 'order:' }, fact: 'placed' },
     apply(sql, event) {
       expectTypeOf(sql).toEqualTypeOf<pg.PoolClient>()
       expectTypeOf(event.payload).toEqualTypeOf<{ total: number }>()
@@ -58,7 +58,7 @@ export async function client(total: Fold<number, OrderEvent>) {
   expectTypeOf(
     (await orders.execute(total, 'order:1', () => ({ fact: 'paid' }))).state,
   ).toBeNumber()
-  await orders.load(total, orders.query().entity('order:*'))
+  await orders.load(total, orders.query().entity({ prefix: 'order:' }))
   // @ts-expect-error: the payload is missing.
   await orders.append({ entity: 'order:1', fact: 'placed' })
 }

@@ -20,7 +20,7 @@ const warmest = await store.load(
     initial: () => 0,
     apply: (most, { payload }) => Math.max(most, payload.celsius),
   },
-  [{ entity: 'sensor:*' }],
+  [{ entity: { prefix: 'sensor:' } }],
 )
 warmest.state.toFixed()
 await store.execute(

@@ -95,7 +95,10 @@ await mails.upTo()
 await mails.close({ timeoutMs: 1000 })
 
 // Forgetting somebody.
-await store.redact({ entity: 'order:*', payload: { customer: 'ada' } }, { members: ['customer'] })
+await store.redact(
+  { entity: { prefix: 'order:' }, payload: { customer: 'ada' } },
+  { members: ['customer'] },
+)
 await store.delete('customer:ada')
 await store.delete([store.query({ fact: 'placed' }), { fact: ['paid', 'shipped'] }])
 // @ts-expect-error there is no such fact
@@ -159,7 +162,7 @@ class Repository<E extends EventType> {
   }
 }
 const forget = <E extends EventType>(of: Store<E>, entity: string) => of.delete({ entity })
-await forget(store, 'customer:*')
+await forget(store, 'customer:1')
 await new Repository<ShopEvent>(store).facts('paid').count()
 
 export { both, some }

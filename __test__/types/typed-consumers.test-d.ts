@@ -37,7 +37,7 @@ export async function untyped(): Promise<void> {
     if (event.fact === 'placed') event.payload.cents.toFixed()
   })
   await store.consume('y', store.query<ShopEvent>({ fact: 'placed' }), (event) => event.entity)
-  await store.consume('z', [{ fact: 'a' }, { entity: 'b:*' }], (event, { append }) =>
+  await store.consume('z', [{ fact: 'a' }, { entity: { prefix: 'b:' } }], (event, { append }) =>
     append({ entity: event.entity, fact: 'anything', payload: 3 }),
   )
 }

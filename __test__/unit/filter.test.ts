@@ -15,7 +15,7 @@ describe('a filter', () => {
   test('packs every coordinate', () => {
     expect(
       pack({
-        entity: ['user:*', { exact: 'a*' }, { prefix: 'b' }],
+        entity: [{ prefix: 'user:' }, { exact: 'a*' }, { prefix: 'b' }],
         fact: 'created',
         scope: { exact: 'x' },
         clock: { from: new Date(1), to: Uint8Array.of(2), before: Uint8Array.of(3) },
@@ -28,7 +28,7 @@ describe('a filter', () => {
         entity: [
           [0, 'user:*'],
           [1, 'a*'],
-          [2, 'b'],
+          [0, 'b*'],
         ],
         fact: ['created'],
         scope: [[1, 'x']],

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { filtersOf, keyOf } from '../../src/features/consumers/state/key.js'
-import { checkFilters } from '../../src/log/read/filter.js'
+import { checkStoredFilters } from '../../src/log/read/filter.js'
 import { LogQuery } from '../../src/log/read/query.js'
 import { contextOf } from '../../src/store.js'
 import { memoryStore, positions } from '../helpers/stores.js'
@@ -30,7 +30,7 @@ test('filters narrowed to a key match what the filters match, of this key', asyn
   for (const order of ['entity', 'scope'] as const) {
     const lists = PATTERNS.map((pattern) => ({ [order]: pattern, fact: 'f1' }))
     for (const given of [...lists, {}, { [order]: ['b', 'a/*'] }, [lists[0], lists[3]], []]) {
-      const filters = checkFilters(given, 'filter')
+      const filters = checkStoredFilters(given, 'filter')
       const all = await new LogQuery(session, filters, {}).toArray()
       for (const key of scopes) {
         const own = await new LogQuery(session, filtersOf(filters, order, key), {}).toArray()

@@ -366,7 +366,7 @@ describe('a query', () => {
 
   test('is built without changing the query before', async () => {
     const all = query()
-    const one = all.fact('a', 'b').entity('e*', { exact: 'x' }).scope('s/*')
+    const one = all.fact('a', 'b').entity({ prefix: 'e' }, { exact: 'x' }).scope('s/*')
     const more = one
       .tagged('t')
       .tagged('u')
@@ -444,8 +444,6 @@ describe('a query', () => {
 
   test('with an empty list matches nothing, even if another list is added', async () => {
     expect((await spec(query().fact())).filters).toEqual([{ fact: [] }])
-    expect((await spec(query().tagged('a').tagged())).filters).toEqual([{ fact: [] }])
-    expect((await spec(query().tagged().tagged('a'))).filters).toEqual([{ fact: [] }])
     expect((await spec(new LogQuery(session, [], {}).fact('a'))).filters).toEqual([{ fact: [] }])
   })
 

@@ -21,7 +21,7 @@ const streams = 5000
 
 /** Matches half of all entities, by the beginnings of their numbers. */
 export const half = {
-  entity: [1, 2, 3, 4, 50, 51, 52, 53, 54].map((digits) => `${entityName(digits)}*`),
+  entity: [1, 2, 3, 4, 50, 51, 52, 53, 54].map((digits) => ({ prefix: entityName(digits) })),
 }
 
 function source(): EventSource {

@@ -119,7 +119,8 @@ interface Tally {
 
 async function tally(store: Store, scope: string, span: Span, signal: AbortSignal) {
   const result: Tally = { facts: new Map(), commits: new Set(), files: new Set() }
-  const changes = store.query<FileEvent>().scope(scope).since(span.since).until(span.until)
+  const within = scope === '*' ? { prefix: '' } : scope
+  const changes = store.query<FileEvent>().scope(within).since(span.since).until(span.until)
   for await (const events of changes.signal(signal).batches()) {
     for (const { fact, entity, payload } of events) {
       result.facts.set(fact, (result.facts.get(fact) ?? 0) + 1)

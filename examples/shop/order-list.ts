@@ -28,7 +28,7 @@ export async function openOrderList(store: Store<ShopEvent>, file: string) {
   const projection = await projectInto(store, database, {
     name: 'orders',
     revision: 1,
-    match: { entity: 'order:*' },
+    match: { entity: { prefix: 'order:' } },
     reset: (sql) =>
       sql.exec(`
         DROP TABLE IF EXISTS orders;

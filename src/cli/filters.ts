@@ -1,5 +1,6 @@
 // Parses values that several options take: filters, times, positions and numbers.
 
+import { withPrefixes } from '../base/validate/no-pattern.js'
 import { dateOfTime, readTime } from '../base/validate/time.js'
 import { parseFilter } from '../log/codec/exact-numbers.js'
 import type { Filter, JsonMatch } from '../types/index.js'
@@ -69,7 +70,10 @@ export const FILTERS = {
 type FilterValues = OptionValues<typeof FILTERS>
 
 /** Returns the filter that the options describe. */
-export function filterOf(values: FilterValues): Filter {
+export const filterOf = (values: FilterValues): Filter => withPrefixes(textFilterOf(values))
+
+/** Like `filterOf()`, but keeps the final `*` of a prefix, as a token does. */
+export function textFilterOf(values: FilterValues): Filter {
   const { tag, id, since, until, payload, metadata } = values
   const [entity, fact, scope] = (['entity', 'fact', 'scope'] as const).map((name) => {
     const globs = values[`${name}-glob`]?.map((glob) => ({ glob }))

@@ -1,7 +1,9 @@
 // Converts arguments to JSON. The server validates them, so this file rejects only values that JSON would silently
 // change.
+
 import { invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
+import { refuseEntityStar, refuseScopeStar } from '../base/validate/no-pattern.js'
 import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
 import type { Filter } from '../types/index.js'
 import { keyMissing } from './errors.js'
@@ -133,6 +135,9 @@ export function filtersOf(match: unknown, argument: string): readonly Filter[] {
 
 export function encodeMatch(match: unknown, argument: string): RawJson {
   const filters = filtersOf(match, argument).map((filter) => {
+    // The server would take these as patterns.
+    for (const one of listOf(filter.entity)) refuseEntityStar(one, `${argument}.entity`)
+    for (const one of listOf(filter.scope)) refuseScopeStar(one, `${argument}.scope`)
     if (!isRecord(filter.clock)) return filter
     const bounds = Object.entries(filter.clock).map(([key, one]) => [
       key,

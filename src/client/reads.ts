@@ -1,6 +1,8 @@
 // The client's readings and queries. After a broken connection, a read resumes after its last event, and still ends at
 // the head that it started with.
+
 import { invalidArgument } from '../base/coded-error.js'
+import { noTags } from '../base/validate/no-tags.js'
 import { boolean, optionalSignal, readFields, syncResult } from '../base/validate/options.js'
 import type {
   AppendCondition,
@@ -186,10 +188,9 @@ export class ClientQuery extends ClientReading {
   }
 
   tagged(...allOf: string[]): ClientQuery {
+    if (allOf.length === 0) throw noTags('tags')
     return this.#withFilters((filter) => {
-      const before = filter.tags?.all
-      // An empty list matches nothing, even when it is combined with another list.
-      const all = before?.length === 0 || allOf.length === 0 ? [] : [...(before ?? []), ...allOf]
+      const all = [...(filter.tags?.all ?? []), ...allOf]
       return { ...filter, tags: { ...filter.tags, all } }
     })
   }

@@ -39,7 +39,7 @@ import { NOTE_NEED } from '../log/needs.js'
 import { appendAsWriter } from '../log/own-append.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from '../log/proofs/calls.js'
 import { withTree } from '../log/proofs/tree.js'
-import { checkFilters } from '../log/read/filter.js'
+import { checkStoredFilters } from '../log/read/filter.js'
 import { DELETE_SNAPSHOTS, SET_VALUES } from '../log/state/calls.js'
 import { unconfigured } from '../log/upload.js'
 import type { Call, CallDeclaration, Effect, Writer } from '../log/writer.js'
@@ -200,12 +200,12 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     deletionCalls.SET_RULE,
     async ({ retention, cluster }, rule, effect) => {
       await catchUpIfPossible(cluster)
-      await retention.set(retentionRule(rule), effect)
+      await retention.set(retentionRule(rule, checkStoredFilters), effect)
     },
     ({ retention }, { name }) => retention.apply(name),
   ),
   handle(deletionCalls.RULE_DRY_RUN, ({ retention }, rule, { signal }) =>
-    retention.count(retentionRule(rule), signal),
+    retention.count(retentionRule(rule, checkStoredFilters), signal),
   ),
   handleOnce(deletionCalls.DELETE_RULE, ({ retention }, name, effect) =>
     retention.delete(name, effect),
@@ -232,7 +232,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(foldCalls.SAVE_STATE, saveState),
   handle(foldCalls.RUN_PROJECTION, runProjection),
   handle(foldCalls.BEGIN_PROJECTION, ({ projections }, start) =>
-    projections.begin({ ...start, filters: checkFilters(start.filters, 'over') }),
+    projections.begin({ ...start, filters: checkStoredFilters(start.filters, 'over') }),
   ),
   handle(foldCalls.SAVE_PROJECTION, saveProjection),
   handle(foldCalls.TOUCH_PROJECTION, ({ projections }, key) => projections.records.touch(key)),

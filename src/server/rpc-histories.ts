@@ -24,7 +24,7 @@ import {
 import { readStamp, stampNow } from '../features/snapshots/stamps.js'
 import { receiptFor } from '../log/append/idempotency.js'
 import type { StoreContext } from '../log/context.js'
-import { checkFacts, checkFilters } from '../log/read/filter.js'
+import { checkFacts, checkStoredFilters } from '../log/read/filter.js'
 import type { EngineBytes } from '../rpc/messages.js'
 import type { OpenReads } from '../rpc/open-reads.js'
 import type { ReadingRow } from '../rpc/reading-calls.js'
@@ -121,7 +121,7 @@ function inputOf(
   const needs = { facts, decrypt: false }
   return filters === undefined
     ? new EntityInput(context, key, needs)
-    : new MatchInput(context, checkFilters(filters, 'filters'), needs, key)
+    : new MatchInput(context, checkStoredFilters(filters, 'filters'), needs, key)
 }
 
 function checkWanted(wanted: SnapshotLookup): SnapshotLookup {
@@ -132,7 +132,7 @@ function checkWanted(wanted: SnapshotLookup): SnapshotLookup {
     version: integer(version, 'version', -1, Number.MAX_SAFE_INTEGER),
     deletionEpoch: integer(deletionEpoch, 'deletionEpoch', 0, Number.MAX_SAFE_INTEGER),
     facts,
-    ...(filters && { filters: checkFilters(filters, 'filters') }),
+    ...(filters && { filters: checkStoredFilters(filters, 'filters') }),
   }
   return { ...wanted, recent }
 }

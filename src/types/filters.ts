@@ -4,12 +4,11 @@ import type { ClockInput, EventType, OneOrMore } from './events.js'
 /**
  * A pattern that matches entities or scopes.
  *
- * - `'user:1'` matches exactly that name.
- * - `'*'` matches everything. In a string, only a trailing `*` is a wildcard.
- * - For entities, `'user:*'` matches every name with that prefix.
+ * - `'user:1'` matches exactly that name. An entity that ends in `*` is rejected, and so is the scope `'*'`.
+ * - `{ prefix: 'user:' }` matches every name that begins with this text.
  * - For scopes, `'org:acme/*'` matches `org:acme` and everything below it, but not `org:acme2`. A scope such as
  *   `'org:acme*'` is rejected, because it would match too much.
- * - `{ exact }` and `{ prefix }` take their text literally, so use them for untrusted input.
+ * - `{ exact }` matches one name, whatever its characters, so use it for a user's text.
  * - `{ glob }` is a {@link Glob}.
  */
 export type Pattern = string | { readonly exact: string } | { readonly prefix: string } | Glob
@@ -56,8 +55,10 @@ export interface ExactNumber {
  * - An object is matched field by field, down to 100 levels.
  * - If the stored value is an array of objects, one element must match all the fields, as in
  *   `{ lines: { sku: 7, count: 1 } }`. However, `{ labels: 'red' }` does not match a stored `['red']`.
- * - A `number` is compared after JavaScript has rounded the stored one. A bigint is compared with all its digits, so
- *   use one for 64-bit ids.
+ * - A `number` is compared after JavaScript has rounded the stored one, and is rejected beyond 2^53. A bigint is
+ *   compared with all its digits, so use one for 64-bit ids.
+ * - A name with a dot is rejected, and so is an operator such as `$gt`. For a field that really has such a name, put a
+ *   backslash before the dot or the dollar sign, as in `{ 'service\\.name': 'shop' }`.
  * - `{}` and fields that are `undefined` are rejected.
  */
 export interface JsonMatch {
@@ -79,7 +80,7 @@ export interface JsonMatch {
  * ```
  */
 export interface Filter<E extends EventType = EventType> {
-  /** The entity (stream id), or several. `'user:*'` matches every entity with that prefix. */
+  /** The entity (stream id), or several. `{ prefix: 'user:' }` matches every entity with that prefix. */
   readonly entity?: OneOrMore<Pattern>
   /** The fact (event type) or a glob, or several. */
   readonly fact?: OneOrMore<E['fact'] | Glob>
@@ -87,7 +88,7 @@ export interface Filter<E extends EventType = EventType> {
   readonly scope?: OneOrMore<Pattern>
   /** A range for the event time. */
   readonly clock?: ClockRange
-  /** The event must have at least one of the tags in `any`, and every tag in `all`. */
+  /** The event must have at least one of the tags in `any`, and every tag in `all`, which must not be empty. */
   readonly tags?: { readonly any?: readonly string[]; readonly all?: readonly string[] }
   /** Fields of a JSON payload. Text, binary and undecodable payloads never match. */
   readonly payload?: JsonMatch

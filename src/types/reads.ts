@@ -103,7 +103,7 @@ export interface Query<E extends EventType = EventType> extends Reading<Recorded
   fact<const F extends E['fact'] | Glob>(
     ...anyOf: readonly F[]
   ): Query<NarrowByFact<E, FactsMatchedBy<F>>>
-  /** Selects events of any of these entities. `'user:*'` matches every entity with that prefix. */
+  /** Selects events of any of these entities. `{ prefix: 'user:' }` matches every entity with that prefix. */
   entity(...anyOf: readonly Pattern[]): Query<E>
   /** Selects events in any of these scopes. `'org:acme/*'` matches that scope and everything below it. */
   scope(...anyOf: readonly Pattern[]): Query<E>

@@ -14,7 +14,7 @@ import { type Failure, World } from '../world.js'
 import { listOf } from './lists.js'
 import { Purging } from './purging.js'
 
-const ACCOUNTS = { entity: 'account:*' }
+const ACCOUNTS = { entity: { prefix: 'account:' } }
 const NOTES = { fact: 'noted' }
 const RULE = { name: 'accounts', match: ACCOUNTS, behindSnapshot: 'history' }
 

@@ -133,7 +133,7 @@ export class ConsumerRun {
       this.mix.rule === 'count'
         ? { maxCount: pick([1, 2, 3]) }
         : { maxAgeMs: pick([300, 600, 1500]), legalDeadline: true }
-    const rule = { name: 'recent', match: { entity: 'user:*' }, ...limits }
+    const rule = { name: 'recent', match: { entity: { prefix: 'user:' } }, ...limits }
     await this.world.attempt('rule', () => store.retention.set(rule))
   }
 

@@ -164,7 +164,7 @@ function stepsOf(service: Service): Record<string, () => Promise<unknown>> {
       const path = await anyCopy()
       if (chance(0.7)) await service.stop()
       await command(path, service.prefix, (store) =>
-        store.delete({ entity: 'order:*' }).then(() => store.compact()),
+        store.delete({ entity: { prefix: 'order:' } }).then(() => store.compact()),
       )
     },
     async 'start a copy'() {

@@ -193,7 +193,7 @@ export async function consumers(store, { has }) {
     await store.append(hit(1))
   }
 
-  const jobs = { entity: 'job:*' }
+  const jobs = { entity: { prefix: 'job:' } }
   await store.append([...times(2, 'job:bad'), ...times(1, 'job:good')])
   const failOnBad = ({ entity }) => entity === 'job:bad' && refuse()
   await consumeAll(store, 'parking', jobs, failOnBad, { attempts: 1 })
@@ -233,7 +233,7 @@ export async function pullConsumers(store) {
   await store.append(['done', 'parked', 'leased'].flatMap((name) => times(1, `pull:${name}`)))
   await store.consumers.create(
     'pulled',
-    { entity: 'pull:*' },
+    { entity: { prefix: 'pull:' } },
     { from: 'start', attempts: 7, leaseMs: 2000, metadata: { team: 'a' } },
   )
   const leases = {}
@@ -256,7 +256,7 @@ export async function timers(store) {
     { entity: 'timer:past', fact: 'set', payload: { at: '2020-06-01T00:00:00Z' } },
     { entity: 'timer:future', fact: 'set', payload: { at: '2200-01-01T00:00:00Z' } },
   ])
-  const [match, due] = [{ entity: 'timer:*' }, { at: 'payload.at' }]
+  const [match, due] = [{ entity: { prefix: 'timer:' } }, { at: 'payload.at' }]
   await consumeAll(store, 'timed', match, refuse, { due })
   await consumeAll(store, 'delayed', match, refuse, { due: { afterMs: DAY_MS } })
   await consumeAll(store, 'timed-workers', match, refuse, { due, distribute: true })

@@ -5,7 +5,7 @@ import { readKeptToken } from '../../server/core/generated-token.js'
 import { hidePath, secretsIn } from '../../server/core/signing-keys.js'
 import { readTexts } from '../../server/core/watched-files.js'
 import { command, UsageError } from '../command.js'
-import { FILTERS, filterOf, secondsOf } from '../filters.js'
+import { FILTERS, secondsOf, textFilterOf } from '../filters.js'
 import { withFlag } from '../flag-names.js'
 import { isStore } from '../stores.js'
 
@@ -76,7 +76,7 @@ line 'revoked JTI' to the server's token file, where JTI is the id that --json p
       throw new UsageError(
         `--expires must be a duration like '90s', '15m', '1h' or '7d', not '${expires}'`,
       )
-    const patterns = filterOf(values)
+    const patterns = textFilterOf(values)
     if (!values.all && Object.values({ ...patterns }).every((one) => one === undefined))
       throw new UsageError(
         'the token covers nothing: pass --entity or --scope, or --all for the whole store',

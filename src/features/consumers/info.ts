@@ -5,6 +5,7 @@ import { limitExceeded } from '../../base/errors.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import { countMissed } from '../../log/read/missed.js'
 import { readHead } from '../../log/read/single-events.js'
+import { writtenFilters } from '../../log/read/written-filters.js'
 import type { ConsumerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
@@ -83,7 +84,7 @@ async function infoOf(
     running,
     paused,
     workers: (running && progress.workers) || [],
-    filters,
+    filters: writtenFilters(filters),
     ...(due && { due: shownDue(due) }),
     ...(pull && { pull: settingsOf(order, pull) }),
   }

@@ -28,8 +28,7 @@ import { refusePlaintext } from '../../log/personal/append/admission.js'
 import { refuseIfEventsMissed } from '../../log/personal/read/encrypted-fields.js'
 import type { MixedField } from '../../log/personal/read/mixed-fields.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { checkStrings, checkTagList } from '../../log/read/filter.js'
-import { refuseRoundedNumbers } from '../../log/read/json-match.js'
+import { checkStrings } from '../../log/read/filter.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { Deleted } from '../../types/index.js'
@@ -85,7 +84,7 @@ function tagsOf(tags: unknown): readonly string[] | true {
   if (tags === true) return tags
   if (!Array.isArray(tags) || tags.length === 0)
     throw invalidArgument('options.tags', 'must list at least one tag, or be true for all tags')
-  return [...new Set(checkTagList(tags, 'options.tags'))].sort()
+  return [...new Set(checkStrings(tags, 'options.tags'))].sort()
 }
 
 /** Publishes the work on the diagnostics channel, unless it is a dry run. */
@@ -127,7 +126,6 @@ async function hide(
   const mixed: MixedField[] = []
   const filters = session.personal?.blind(given, 'match', mixed) ?? given
   session.declarations?.onFilters?.(filters)
-  refuseRoundedNumbers(filters, 'match')
   const packing = queue.pack(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },

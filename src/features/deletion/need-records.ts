@@ -9,7 +9,7 @@ import { oneOf, readFields } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { Need } from '../../log/needs.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { checkFilter } from '../../log/read/filter.js'
+import { checkStoredFilters } from '../../log/read/filter.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
@@ -67,7 +67,7 @@ export class NeedRecords {
   /** A record that the engine cannot apply would stop every rule, so a client's need is checked like a filter. */
   #checked(given: unknown): Need {
     const { by, fold, kind, facts } = readFields(given, 'need', ['by', 'fold', 'kind', 'facts'])
-    const { fact } = checkFilter(facts === undefined ? {} : { fact: facts }, 'need')
+    const fact = checkStoredFilters(facts === undefined ? {} : { fact: facts }, 'need')[0]?.fact
     const need = {
       by: oneOf(by, 'need.by', ['stream', 'query', 'condition'] as const),
       fold: fold === undefined ? undefined : wellFormed(fold, 'need.fold'),

@@ -4,7 +4,6 @@ import { invalidArgument } from '../../base/errors.js'
 import { boolean, integer, oneOf, readFields } from '../../base/validate/options.js'
 import { snapshotName, wellFormed } from '../../base/validate/text.js'
 import { matchFilters } from '../../log/append/conditions.js'
-import { refuseRoundedNumbers } from '../../log/read/json-match.js'
 import type { CheckedRule } from '../../log/state/rule-records.js'
 
 const KEYS = [
@@ -27,7 +26,8 @@ export function ruleName(value: unknown, argument: string): string {
   throw invalidArgument(argument, `must have 1 to ${NAME_MAX_BYTES} bytes, not ${bytes}`)
 }
 
-export function retentionRule(value: unknown): CheckedRule {
+/** The writer passes `checkStoredFilters`, because the calling process has already checked the filters. */
+export function retentionRule(value: unknown, checkMatch = matchFilters): CheckedRule {
   const given = readFields(value, 'rule', KEYS)
   const { match, maxAgeMs, ageOf, maxCount, behindSnapshot } = given
   const name = ruleName(given.name, 'rule.name')
@@ -46,8 +46,7 @@ export function retentionRule(value: unknown): CheckedRule {
       'applies to maxAgeMs alone: move maxCount and behindSnapshot to a rule of their own'
     throw invalidArgument('rule.legalDeadline', problem)
   }
-  const filters = matchFilters(match, 'rule.match')
-  refuseRoundedNumbers(filters, 'rule.match')
+  const filters = checkMatch(match, 'rule.match')
   if (filters.some(({ id }) => id !== undefined)) {
     throw invalidArgument('rule.match', 'cannot name ids: delete() those events instead')
   }

@@ -19,6 +19,7 @@ import { Listing } from '../../log/read/listing.js'
 import { refuseInvalidFilters } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
+import { writtenFilters } from '../../log/read/written-filters.js'
 import { type CheckedRule, type RuleRecords, ruleRecords } from '../../log/state/rule-records.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
@@ -102,7 +103,11 @@ export function retentionOf(context: StoreContext): Retention {
   }
   return {
     set: set as Retention['set'],
-    list: () => new Listing('retention rules', () => ruleRecords(session, state).list()),
+    list: () =>
+      new Listing('retention rules', async function* () {
+        for await (const page of ruleRecords(session, state).list())
+          yield page.map((rule) => ({ ...rule, match: writtenFilters(rule.match) }))
+      }),
     async delete(name) {
       const checked = ruleName(name, 'name')
       return change(checked, () => writer.call(DELETE_RULE, checked))

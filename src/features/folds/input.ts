@@ -22,6 +22,7 @@ import { Cursor } from '../../log/read/reading.js'
 import type { RequiredFields } from '../../log/read/required-fields.js'
 import { querySpec, streamSpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
+import { writtenFilters } from '../../log/read/written-filters.js'
 import { keyOfEntity, keyOfFilters, type StateKey } from '../../log/state/saved-states.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type {
@@ -368,7 +369,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   condition(position: number): { readonly unless: AppendCondition } {
-    return { unless: { match: this.filters, after: position } }
+    return { unless: { match: writtenFilters(this.filters), after: position } }
   }
 
   isConflict(error: TetralogError): boolean {

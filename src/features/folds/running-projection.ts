@@ -4,7 +4,7 @@
 import { within } from '../../base/loop/time.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { checkFilters } from '../../log/read/filter.js'
+import { checkStoredFilters } from '../../log/read/filter.js'
 import type { StateKey } from '../../log/state/saved-states.js'
 import type { Call } from '../../log/writer.js'
 import type { ProjectionDescription, ProjectionReply, ProjectionRequest } from './calls.js'
@@ -24,7 +24,7 @@ export class RunningProjection {
     call: Call<ProjectionRequest, ProjectionReply>,
   ) {
     this.key = key
-    this.filters = checkFilters(filters, 'over')
+    this.filters = checkStoredFilters(filters, 'over')
     this.partial = partial
     this.#call = call
   }

@@ -6,6 +6,7 @@ import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
 import { querySpec } from '../../log/read/spec.js'
+import { withStoredPrefixes } from '../../log/read/written-filters.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
   canonicalKey,
@@ -105,7 +106,7 @@ export class StateRecords {
   }
 
   /**
-   * Returns the key of the most recently used projection that has the same fold and filters, in whatever order.
+   * Returns the key of the most recently used projection that has the same fold and filters, in whatever order and spelling.
    * That is `key` itself if it belongs to a projection.
    */
   async projectionKeyOf(key: StateKey, isReadOnly: boolean): Promise<StateKey | undefined> {
@@ -114,7 +115,8 @@ export class StateRecords {
     const [name, wanted] = [key.split('\0')[2], canonicalKey(key)]
     const isSame = ([other, record]: [StateKey, StateRecord]): boolean => {
       if (record.name !== name || record.projection === undefined) return false
-      if (!canonicalKeys.has(record)) canonicalKeys.set(record, canonicalKey(other))
+      if (!canonicalKeys.has(record))
+        canonicalKeys.set(record, canonicalKey(other, withStoredPrefixes))
       return canonicalKeys.get(record) === wanted
     }
     return [...records].filter(isSame).sort(byUse).at(-1)?.[0]

@@ -1,16 +1,15 @@
-// Detects append conditions that could never find the duplicate that they are meant to prevent. One such condition
+// Refuses append conditions that could never find the duplicate that they are meant to prevent. One such condition
 // searches for a value as the caller wrote it, although the schema stores it in another form, such as lower case.
-// Another searches for an item of a list, which payload filters cannot match.
+// condition-lists.ts refuses those that search for an item of a list.
 
 import { isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { parseJson } from '../../base/platform.js'
-import { hasWarned, isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { ExactNumber, Scalar } from '../../types/index.js'
-import { isRawJson, memberPath } from '../codec/json.js'
+import { memberPath } from '../codec/json.js'
 import type { KnownDeclarations } from '../personal/read/known-declarations.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { admitsFact } from '../read/patterns.js'
+import { refuseSoughtLists } from './condition-lists.js'
 
 /** One field that a filter tests, in the clear or through the blind index. */
 interface FieldTest {
@@ -29,7 +28,6 @@ type Values = ReadonlyMap<string, readonly Scalar[]>
 type Captured = Readonly<Record<string, unknown>> | Values
 
 const NO_FILTERS: readonly CheckedFilter[] = []
-const IS_LIST = 'is a list, whose items a condition cannot find: put them in tags, and match those'
 
 const isFlat = (payload: unknown): payload is Record<string, unknown> =>
   isRecord(payload) &&
@@ -113,24 +111,14 @@ export class ConditionValues {
     return values.filter((value) => tests.some(({ seeks }) => seeks(value))).length
   }
 
-  /**
-   * Warns if a condition searches for an item of a list, in a store without schemas. This is not an error, because
-   * other events of the fact may have a single value in that field.
-   */
-  warnOfLists(fact: string, payload: unknown): void {
-    // The warning is issued once per store. A store has many submissions, but they all share one declarations object,
-    // so that object identifies the store.
-    const owner = this.#declarations ?? this
-    if (this.isEmpty || hasWarned(owner, 'list')) return
-    let value = payload
-    for (const filter of this.#filters) {
-      if (filter.payload === undefined || !isOnlyFor(filter, fact)) continue
-      if (isRawJson(value)) value = parsedForLists(value.rawJSON)
-      const path = pathToList(filter.payload, value)
-      if (!path || !isFirstWarningOf(owner, 'list')) continue
-      warn('TETRALOG_FILTER', `In '${fact}' events, ${memberPath('payload', path)} ${IS_LIST}.`)
-      return
-    }
+  /** Throws if a condition searches for an item of a list in this payload, as it is stored. */
+  refuseLists(
+    fact: string,
+    payload: unknown,
+    contentType: unknown,
+    event: { readonly argument: string },
+  ): void {
+    if (!this.isEmpty) refuseSoughtLists(this.#filters, fact, payload, contentType, event)
   }
 
   /**
@@ -152,8 +140,6 @@ export class ConditionValues {
         stored.get(name),
       ]
       const argument = () => memberPath(`${event}.payload`, path)
-      if (tests.some((test) => isMissedList(test, fact, output) && after.some(test.seeks)))
-        throw invalidArgument(argument(), IS_LIST)
       if (before.every((value, at) => value === after[at])) continue
       const lost = this.#soughtAmong(fact, name, without(before, after))
       if (lost === 0) continue
@@ -174,44 +160,6 @@ export class ConditionValues {
       )
     }
   }
-}
-
-/**
- * Whether a filter names only this fact. If it names other facts too, its payload condition may be meant for their
- * events.
- */
-const isOnlyFor = (filter: CheckedFilter, fact: string): boolean =>
-  filter.fact?.length === 1 && filter.fact[0] === fact
-
-/** Longer payloads are not checked for lists, because parsing them would delay a server's other clients. */
-const MAX_PARSED_LENGTH = 4096
-
-const parsedForLists = (json: string): unknown =>
-  json.length <= MAX_PARSED_LENGTH && json.includes('[') ? parseJson(json) : undefined
-
-/** Returns the path of a list that has a wanted value among its items. */
-function pathToList(wanted: unknown, value: unknown): string[] | undefined {
-  if (wanted === undefined || typeof value !== 'object' || value === null) return undefined
-  if (!isRecord(wanted)) {
-    if (!Array.isArray(value)) return undefined
-    const values = new Set([wanted].flat())
-    return value.some((item) => values.has(item)) ? [] : undefined
-  }
-  for (const name in wanted) {
-    const path = pathToList(Reflect.get(wanted, name), Reflect.get(value, name))
-    if (path !== undefined) return [name, ...path]
-  }
-  return undefined
-}
-
-/**
- * Whether a payload filter tests a field that holds a list. Only a search of the blind index can match the items of a
- * list.
- */
-function isMissedList({ filter, path }: FieldTest, fact: string, payload: unknown): boolean {
-  const isPlain = filter.payload !== undefined && Object.hasOwn(filter.payload, path[0] ?? '')
-  if (!isPlain || !isOnlyFor(filter, fact)) return false
-  return Array.isArray(path.reduce((value, name) => Object(value)[name], payload))
 }
 
 function without(values: readonly Scalar[], others: readonly Scalar[]): Scalar[] {

@@ -21,7 +21,7 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
   }
   packer.u32(filters.length)
   for (const filter of filters) {
-    // An empty `all` would be true of every event, but like any empty list it must match nothing.
+    // Only a stored filter can have an empty `all`. It matches nothing, although the engine would find it true of every event.
     writeFilter(packer, filter.tags?.all?.length === 0 ? NOTHING : filter)
   }
 }

@@ -1,18 +1,29 @@
 // Validates filters, and copies them during the call so that later changes by the caller have no effect.
+//
+// A checked filter has the spelling in which filters are stored and sent to the writer. That differs from what a program
+// writes: `{ prefix: 'order:' }` becomes `'order:*'`, and the names of members lose their escapes. written-filters.ts
+// converts it back.
 
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
 import { withinLimit } from '../../base/limits.js'
 import { clockBound } from '../../base/validate/clock.js'
-import { warnOfStar } from '../../base/validate/no-pattern.js'
+import {
+  endsInStar,
+  quoted,
+  refuseEntityStar,
+  refuseScopeStar,
+} from '../../base/validate/no-pattern.js'
+import { noTags } from '../../base/validate/no-tags.js'
 import { type Fields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import type { Filter, Glob, Pattern } from '../../types/index.js'
+import type { Filter, Glob, JsonMatch, Pattern } from '../../types/index.js'
 import { writeUuid } from '../codec/uuid.js'
 import type { CheckedFilter, CheckedRange } from './checked-filter.js'
-import { checkJsonMatch } from './json-match.js'
+import { checkJsonMatch, checkStoredJsonMatch } from './json-match.js'
 import { refuseInvalidGlob } from './patterns.js'
+import { storedEntity, storedScope } from './written-filters.js'
 
 export const FILTER_KEYS = [
   'entity',
@@ -55,13 +66,42 @@ function field<T>(value: unknown, argument: string, check: Check<T>): T {
   )
 }
 
-/** Checks one filter or a list of them. */
-export function checkFilters(value: unknown, argument: string): readonly CheckedFilter[] {
+/** The checks of the members that a program spells differently from a stored filter. */
+interface Spelling {
+  readonly entity: Check<readonly Pattern[]>
+  readonly fact: Check<readonly (string | Glob)[]>
+  readonly scope: Check<readonly Pattern[]>
+  readonly allTags: Check<readonly string[]>
+  readonly json: Check<JsonMatch>
+}
+
+const WRITTEN: Spelling = {
+  entity: checkEntities,
+  fact: checkFactPatterns,
+  scope: checkScopes,
+  allTags: checkAllTags,
+  json: checkJsonMatch,
+}
+
+const STORED: Spelling = {
+  entity: checkPatterns,
+  fact: (value, argument) => eachOf(value, argument, checkStoredFact),
+  scope: checkScopePatterns,
+  allTags: checkStrings,
+  json: checkStoredJsonMatch,
+}
+
+/** Checks one filter or a list of them, as a program writes them. */
+export function checkFilters(
+  value: unknown,
+  argument: string,
+  spelling = WRITTEN,
+): readonly CheckedFilter[] {
   try {
-    if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument)])
+    if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument, spelling)])
     return Object.freeze(
       Array.from(withinLimit(value, argument), (filter: unknown, i) =>
-        checkFilter(filter, `${argument}[${i}]`),
+        checkFilter(filter, `${argument}[${i}]`, spelling),
       ),
     )
   } catch (error) {
@@ -69,22 +109,30 @@ export function checkFilters(value: unknown, argument: string): readonly Checked
   }
 }
 
-export function checkFilter(value: unknown, argument: string): CheckedFilter {
+/** Checks filters that were stored, or that another process has checked. They keep their spelling and meaning. */
+export const checkStoredFilters = (value: unknown, argument: string): readonly CheckedFilter[] =>
+  checkFilters(value, argument, STORED)
+
+export function checkFilter(value: unknown, argument: string, spelling = WRITTEN): CheckedFilter {
   if (typeof value === 'string') {
-    throw invalidArgument(argument, `must be a filter, like { entity: ${describe(value)} }`)
+    const entity = endsInStar(value) ? `{ prefix: ${quoted(value.slice(0, -1))} }` : describe(value)
+    throw invalidArgument(argument, `must be a filter, like { entity: ${entity} }`)
   }
   const given = knownFields(value, argument, FILTER_KEYS)
   const filter: { -readonly [K in keyof CheckedFilter]: CheckedFilter[K] } = {}
   // Each key has a line of its own, because V8 looks up a literal key much faster than one in a variable.
-  if ('entity' in given) filter.entity = field(given.entity, `${argument}.entity`, checkPatterns)
-  if ('fact' in given) filter.fact = field(given.fact, `${argument}.fact`, checkFactPatterns)
-  if ('scope' in given) filter.scope = field(given.scope, `${argument}.scope`, checkScopes)
+  if ('entity' in given) filter.entity = field(given.entity, `${argument}.entity`, spelling.entity)
+  if ('fact' in given) filter.fact = field(given.fact, `${argument}.fact`, spelling.fact)
+  if ('scope' in given) filter.scope = field(given.scope, `${argument}.scope`, spelling.scope)
   if ('clock' in given) filter.clock = field(given.clock, `${argument}.clock`, checkRange)
-  if ('tags' in given) filter.tags = field(given.tags, `${argument}.tags`, checkTags)
+  if ('tags' in given)
+    filter.tags = field(given.tags, `${argument}.tags`, (tags, own) =>
+      checkTags(tags, own, spelling),
+    )
   if ('payload' in given)
-    filter.payload = field(given.payload, `${argument}.payload`, checkJsonMatch)
+    filter.payload = field(given.payload, `${argument}.payload`, spelling.json)
   if ('metadata' in given)
-    filter.metadata = field(given.metadata, `${argument}.metadata`, checkJsonMatch)
+    filter.metadata = field(given.metadata, `${argument}.metadata`, spelling.json)
   if ('id' in given) filter.id = field(given.id, `${argument}.id`, checkIds)
   return Object.freeze(filter)
 }
@@ -104,6 +152,7 @@ function checkId(value: unknown, argument: string): string {
   return (value as string).toLowerCase()
 }
 
+/** Checks patterns in which a final `*` marks a prefix, as in tokens and stored filters. */
 export function checkPatterns(value: unknown, argument: string): readonly Pattern[] {
   return eachOf(value, argument, checkPattern)
 }
@@ -112,18 +161,33 @@ export function checkPatterns(value: unknown, argument: string): readonly Patter
  * Checks patterns of scopes. One that ends in `*` must end in `/*`, so that it matches whole parts of a scope:
  * `org:acme*` would match `org:acme2` too.
  */
+export function checkScopePatterns(value: unknown, argument: string): readonly Pattern[] {
+  return eachOf(value, argument, (one, own) => wholeParts(checkPattern(one, own), argument))
+}
+
+function wholeParts(scope: Pattern, argument: string): Pattern {
+  if (!endsInStar(scope) || scope === '*' || scope.endsWith('/*')) return scope
+  throw invalidArgument(
+    argument,
+    `'${scope}' ends in '*' but not in '/*': write '${scope.slice(0, -1)}/*' for the scope and what is below it, or { prefix } for a prefix of characters`,
+  )
+}
+
+/** Checks a program's entities. A prefix gets the spelling under which states, checkpoints and rules are saved. */
+export function checkEntities(value: unknown, argument: string): readonly Pattern[] {
+  return eachOf(value, argument, checkEntity)
+}
+
+function checkEntity(value: unknown, argument: string): Pattern {
+  refuseEntityStar(value, argument)
+  return storedEntity(checkPattern(value, argument))
+}
+
 export function checkScopes(value: unknown, argument: string): readonly Pattern[] {
-  const patterns = checkPatterns(value, argument)
-  for (const pattern of patterns) {
-    if (typeof pattern !== 'string' || pattern === '*') continue
-    if (pattern.endsWith('*') && !pattern.endsWith('/*')) {
-      throw invalidArgument(
-        argument,
-        `'${pattern}' ends in '*' but not in '/*': write '${pattern.slice(0, -1)}/*' for the scope and what is below it, or { prefix } for a prefix of characters`,
-      )
-    }
-  }
-  return patterns
+  return eachOf(value, argument, (one, own) => {
+    refuseScopeStar(one, own)
+    return storedScope(wholeParts(checkPattern(one, own), argument))
+  })
 }
 
 function checkPattern(value: unknown, argument: string): Pattern {
@@ -153,38 +217,35 @@ function objectPattern(value: unknown, argument: string): Pattern {
   return Object.freeze({ [kind]: text }) as unknown as Pattern
 }
 
+function checkStoredFact(value: unknown, argument: string): string | Glob {
+  const isGlob = isRecord(value) && 'glob' in value
+  return isGlob ? (checkPattern(value, argument) as Glob) : wellFormed(value, argument)
+}
+
 export function checkFactPatterns(value: unknown, argument: string): readonly (string | Glob)[] {
   return eachOf(value, argument, (one, own) => {
-    if (isRecord(one) && 'glob' in one) return checkPattern(one, own) as Glob
-    const fact = wellFormed(one, own)
-    warnOfStar(
-      fact,
-      'fact',
-      (quoted) => `The fact ${quoted} is taken literally: write { glob: ${quoted} } for a pattern.`,
-    )
-    return fact
+    if (!endsInStar(one)) return checkStoredFact(one, own)
+    const problem = `ends in '*', but a string is a name: write { glob: ${quoted(one)} } for a pattern. In a glob, a backslash makes a star literal`
+    throw invalidArgument(own, problem)
   })
 }
 
+/** Checks facts where no pattern is possible. */
 export function checkFacts(value: unknown, argument: string): readonly string[] {
   const facts = Array.isArray(value)
     ? checkStrings(value, argument)
     : Object.freeze([wellFormed(value, argument)])
-  return literal('fact', facts)
+  const starred = facts.find(endsInStar)
+  if (starred === undefined) return facts
+  const problem = `has ${describe(starred)}, but takes no patterns: list each fact, or leave it out for all facts`
+  throw invalidArgument(argument, problem)
 }
 
-export function checkTagList(value: unknown, argument: string): readonly string[] {
-  return literal('tag', checkStrings(value, argument))
+export function checkAllTags(value: unknown, argument: string): readonly string[] {
+  const tags = checkStrings(value, argument)
+  if (tags.length > 0) return tags
+  throw noTags(argument)
 }
-
-/** Returns names that are matched literally, and warns about any that looks like a pattern. */
-function literal(kind: 'fact' | 'tag', names: readonly string[]): readonly string[] {
-  for (const name of names) warnOfStar(name, kind, (quoted) => noPattern(kind, quoted))
-  return names
-}
-
-const noPattern = (kind: string, quoted: string): string =>
-  `The ${kind} ${quoted} is taken literally: list each ${kind} that you mean.`
 
 export function checkStrings(value: unknown, argument: string): readonly string[] {
   if (!Array.isArray(value)) {
@@ -215,7 +276,11 @@ function checkRange(value: unknown, argument: string): CheckedRange {
   return Object.freeze(range)
 }
 
-function checkTags(value: unknown, argument: string): NonNullable<Filter['tags']> {
+function checkTags(
+  value: unknown,
+  argument: string,
+  spelling: Spelling,
+): NonNullable<Filter['tags']> {
   if (typeof value === 'string' || Array.isArray(value)) {
     const list = inspect(typeof value === 'string' ? [value] : value, {
       breakLength: Infinity,
@@ -230,7 +295,7 @@ function checkTags(value: unknown, argument: string): NonNullable<Filter['tags']
   }
   const given = knownFields(value, argument, TAG_KEYS)
   const tags: { any?: readonly string[]; all?: readonly string[] } = {}
-  if ('any' in given) tags.any = field(given.any, `${argument}.any`, checkTagList)
-  if ('all' in given) tags.all = field(given.all, `${argument}.all`, checkTagList)
+  if ('any' in given) tags.any = field(given.any, `${argument}.any`, checkStrings)
+  if ('all' in given) tags.all = field(given.all, `${argument}.all`, spelling.allTags)
   return Object.freeze(tags)
 }

@@ -6,6 +6,7 @@ import { nsOfClock } from '../../base/validate/clock.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
 import type { Bytes } from '../../types/index.js'
 import type { CheckedFilter } from './checked-filter.js'
+import { writtenFilters } from './written-filters.js'
 
 /** The minimum depth to print, so that most filters appear in full. */
 const FILTER_DEPTH = 6
@@ -36,7 +37,7 @@ export function formatForInspect(
 /** Shows filters as a caller would write them; undefined if they match everything. */
 export function formatFilters(filters: readonly CheckedFilter[]): object | undefined {
   if (filters.some((filter) => Object.keys(filter).length === 0)) return undefined
-  const all = filters.map(shownFilter)
+  const all = writtenFilters(filters).map(shownFilter)
   return all.length === 1 ? all[0] : all
 }
 

@@ -4,15 +4,65 @@ import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { withinLimit } from '../../base/limits.js'
 import { isDateValue } from '../../base/validate/clock.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
-import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
+import type { ExactNumber, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
-import { isRawJson } from '../codec/json.js'
+import { isRawJson, memberPath } from '../codec/json.js'
 
 // The engine has the same limit. It also stops the recursion for circular objects.
 const MAX_DEPTH = 100
 
-export function checkJsonMatch(value: unknown, argument: string, depth = 1): JsonMatch {
+/** The operators of MongoDB and its imitators. Other names with a dollar sign, such as `$correlationId`, are real. */
+const OPERATOR =
+  /^\\*\$(?:eq|ne|neq|gt|gte|lt|lte|in|nin|notIn|between|not|and|or|nor|exists|regex|like|ilike|startsWith|endsWith|contains|includes|all|elemMatch|size|mod|expr|where)$/
+
+/** Checks a match as a program writes it, and removes the escapes from its names. */
+export const checkJsonMatch = (value: unknown, argument: string): JsonMatch =>
+  checkMembers(value, argument, 1, true)
+
+/** Checks a stored match, whose names are all literal. */
+export const checkStoredJsonMatch = (value: unknown, argument: string): JsonMatch =>
+  checkMembers(value, argument, 1, false)
+
+const asCode = (name: string): string => `'${name.replace(/[\\']/g, '\\$&')}'`
+
+/** Returns a member's name as a program writes it in a filter. */
+function writtenName(name: string): string {
+  if (name.includes('.')) return name.replaceAll('.', '\\.')
+  return name.includes('$') && OPERATOR.test(name) ? `\\${name}` : name
+}
+
+/** The inverse of `writtenName()`. It refuses a name that looks like a path or an operator, and so would match nothing. */
+function literalName(key: string, argument: string): string {
+  if (key.includes('.')) {
+    if (!/(?<!\\)\./.test(key)) return key.replaceAll('\\.', '.')
+    const nested = key.split('.', 4).reduceRight((below, name) => `{ ${name}: ${below} }`, '…')
+    const problem = `has a dot, but a filter takes no paths: write ${nested} for a nested field, or ${asCode(writtenName(key))} for a name with a dot`
+    throw invalidArgument(memberPath(argument, [key]), problem)
+  }
+  if (!key.includes('$') || !OPERATOR.test(key)) return key
+  if (key.startsWith('\\')) return key.slice(1)
+  const problem = `is an operator, but a filter tests only for a value or for one of a list, as in { status: ['open', 'late'] }: test the rest in your code, or write ${asCode(writtenName(key))} for a field of that name`
+  throw invalidArgument(memberPath(argument, [key]), problem)
+}
+
+/** Returns a checked match as a program writes it. That is the same object if no name needs an escape. */
+export function writtenMatch(match: JsonMatch): JsonMatch {
+  let isSame = true
+  const members = Object.entries(match).map(([name, wanted]) => {
+    const key = writtenName(name)
+    const value = isRecord(wanted) ? writtenMatch(wanted as JsonMatch) : wanted
+    isSame &&= key === name && value === wanted
+    return [key, value] as const
+  })
+  return isSame ? match : Object.fromEntries(members)
+}
+
+function checkMembers(
+  value: unknown,
+  argument: string,
+  depth: number,
+  isWritten: boolean,
+): JsonMatch {
   if (!isRecord(value) || isRawJson(value)) {
     throw invalidArgument(
       argument,
@@ -29,24 +79,31 @@ export function checkJsonMatch(value: unknown, argument: string, depth = 1): Jso
   // No spread, because V8 makes a new hidden class each time that it freezes the result of one.
   const copy: Record<string, JsonMatch[string]> = {}
   for (const key of keys) {
-    const wanted = checkWanted((value as JsonMatch)[key], `${argument}.${key}`, depth)
+    const name = isWritten ? literalName(key, argument) : key
+    const wanted = checkWanted((value as JsonMatch)[key], `${argument}.${key}`, depth, isWritten)
     // Assigning to `__proto__` would set the prototype instead of creating a member.
-    if (key in copy) Object.defineProperty(copy, key, { value: wanted, enumerable: true })
-    else copy[key] = wanted
+    if (name in copy) Object.defineProperty(copy, name, { value: wanted, enumerable: true })
+    else copy[name] = wanted
   }
   return Object.freeze(copy)
 }
 
-function checkWanted(wanted: unknown, argument: string, depth: number): JsonMatch[string] {
+function checkWanted(
+  wanted: unknown,
+  argument: string,
+  depth: number,
+  isWritten: boolean,
+): JsonMatch[string] {
   if (Array.isArray(wanted)) {
     return Object.freeze(
       Array.from(withinLimit(wanted, argument), (one: unknown, i) =>
-        checkScalar(one, `${argument}[${i}]`),
+        checkScalar(one, `${argument}[${i}]`, isWritten),
       ),
     )
   }
-  if (isRecord(wanted) && !isRawJson(wanted)) return checkJsonMatch(wanted, argument, depth + 1)
-  const scalar = checkScalar(wanted, argument)
+  if (isRecord(wanted) && !isRawJson(wanted))
+    return checkMembers(wanted, argument, depth + 1, isWritten)
+  const scalar = checkScalar(wanted, argument, isWritten)
   // An exact number is wrapped in a list. On its own, it would be read as a condition on a member named rawJSON.
   return isRecord(scalar) ? Object.freeze([scalar]) : scalar
 }
@@ -58,43 +115,22 @@ function checkDigits(digits: unknown, argument: string): ExactNumber {
   return Object.freeze({ rawJSON: digits })
 }
 
-/**
- * Rejects a deletion's filters if they contain a number that JavaScript has probably rounded. Such a filter would miss
- * the intended events, and could match those of another id.
- */
-export function refuseRoundedNumbers(filters: readonly Filter[], argument: string): void {
-  const visit = (value: unknown, path: string): void => {
-    if (typeof value === 'number' && isAmbiguous(value)) {
-      const problem = `is ${value}, which has more digits than a JavaScript number can hold exactly: pass a bigint with all digits, which event.text() shows`
-      throw invalidArgument(path, problem)
-    }
-    if (typeof value !== 'object' || value === null) return
-    for (const [key, one] of Object.entries(value))
-      visit(one, Array.isArray(value) ? `${path}[${key}]` : `${path}.${key}`)
-  }
-  for (const { payload, metadata } of filters) visit({ payload, metadata }, argument)
+/** JavaScript has probably rounded such a number, so it would miss the intended events, and match those of another id. */
+function rounded(value: number, argument: string): Error {
+  const problem = `is ${value}, which has more digits than a JavaScript number can hold exactly: pass a bigint with all digits, which event.text() shows, or [{ rawJSON: '${value}' }] for exactly this number`
+  return invalidArgument(argument, problem)
 }
 
-/** Warns once per field about a rounded id. A number beyond 64 bits is probably a measurement, which may be rounded. */
-function warnIfRoundedId(value: number, argument: string): void {
-  if (Math.abs(value) > 2 ** 64) return
-  const field = argument.replace(/\[\d+\]/g, '')
-  if (!isFirstWarning('rounded number', field)) return
-  warn(
-    'TETRALOG_FILTER',
-    `${argument} has more digits than a JavaScript number can hold exactly, so it also matches neighbouring ids. Pass a bigint with all digits, which event.text() shows.`,
-  )
-}
-
-function checkScalar(value: unknown, argument: string): Scalar | ExactNumber {
+function checkScalar(value: unknown, argument: string, isWritten: boolean): Scalar | ExactNumber {
   switch (typeof value) {
     case 'string':
     case 'boolean':
       return value
     case 'number':
-      if (isAmbiguous(value)) warnIfRoundedId(value, argument)
-      if (Number.isFinite(value)) return value
-      throw invalidArgument(argument, `is ${value}, which JSON cannot hold`)
+      if (!Number.isFinite(value))
+        throw invalidArgument(argument, `is ${value}, which JSON cannot hold`)
+      if (isWritten && isAmbiguous(value)) throw rounded(value, argument)
+      return value
     case 'bigint':
       return checkDigits(String(value), argument)
     case 'undefined':

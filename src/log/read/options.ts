@@ -2,7 +2,6 @@
 import { trustedHead } from '../../base/integrity.js'
 import type { HeadText } from '../../base/signed-formats.js'
 import { entityName } from '../../base/validate/entity-name.js'
-import { warnOfStar } from '../../base/validate/no-pattern.js'
 import { integer, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
 import { wellFormed } from '../../base/validate/text.js'
@@ -36,11 +35,6 @@ export function nameOptions(options: NameOptions | undefined): CheckedNameOption
   const given = readFields(options ?? {}, 'options', ['prefix', 'after', 'limit', 'signal'])
   const { after, limit } = given
   const prefix = given.prefix === undefined ? '' : wellFormed(given.prefix, 'options.prefix')
-  warnOfStar(
-    prefix,
-    'prefix',
-    (quoted) => `The prefix ${quoted} is taken literally: leave out the '*' at its end.`,
-  )
   return {
     prefix,
     after: after === undefined ? undefined : wellFormed(after, 'options.after'),

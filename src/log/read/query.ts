@@ -19,12 +19,19 @@ import { refuseIfEventsMissed } from '../personal/read/encrypted-fields.js'
 import type { MixedField } from '../personal/read/mixed-fields.js'
 import type { CheckedFilter } from './checked-filter.js'
 import { eventRequest } from './event-request.js'
-import { checkFactPatterns, checkPatterns, checkScopes, checkTagList } from './filter.js'
+import {
+  checkAllTags,
+  checkEntities,
+  checkFactPatterns,
+  checkScopes,
+  checkStrings,
+} from './filter.js'
 import { formatFilters, formatForInspect, type InspectArguments } from './inspection.js'
 import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
 import { checkWindow, refuseTwoStarts, type Window } from './window.js'
+import { writtenFilters } from './written-filters.js'
 
 type Coordinate = 'entity' | 'fact' | 'scope'
 
@@ -68,6 +75,11 @@ export class LogQuery<E extends EventType = EventType>
     return backwards === true ? 'backwards' : undefined
   }
 
+  /** Returns a query's filters in their stored spelling. */
+  static filtersOf(query: LogQuery): readonly CheckedFilter[] {
+    return query.#filters
+  }
+
   /** Returns a setting of the query that a subscription, projection or consumer could not honour, if there is one. */
   static unfollowable(query: LogQuery): string | undefined {
     const { orderBy, signal } = query.#window
@@ -81,7 +93,7 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   get filters(): readonly CheckedFilter[] {
-    return this.#filters
+    return writtenFilters(this.#filters)
   }
 
   [inspect.custom](...inspecting: InspectArguments): string {
@@ -157,7 +169,7 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   entity(...anyOf: readonly Pattern[]): Query<E> {
-    return this.#coordinate('entity', checkPatterns(anyOf, 'entity'))
+    return this.#coordinate('entity', checkEntities(anyOf, 'entity'))
   }
 
   scope(...anyOf: readonly Pattern[]): Query<E> {
@@ -183,18 +195,15 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   tagged(...allOf: readonly string[]): Query<E> {
-    const tags = checkTagList(allOf, 'tags')
+    const tags = checkAllTags(allOf, 'tags')
     return this.#changeFilters((filter) => {
-      const before = filter.tags?.all
-      // An empty list matches nothing, also together with another list.
-      const nothing = before !== undefined && (before.length === 0 || tags.length === 0)
-      const all = Object.freeze(nothing ? [] : [...(before ?? []), ...tags])
+      const all = Object.freeze([...(filter.tags?.all ?? []), ...tags])
       return { ...filter, tags: Object.freeze({ ...filter.tags, all }) }
     })
   }
 
   taggedAny(...anyOf: readonly string[]): Query<E> {
-    const any = checkTagList(anyOf, 'tags')
+    const any = checkStrings(anyOf, 'tags')
     return this.#changeFilters((filter) => {
       if (filter.tags?.any !== undefined) throw setTwice('taggedAny')
       return { ...filter, tags: Object.freeze({ ...filter.tags, any }) }
@@ -257,7 +266,7 @@ export class LogQuery<E extends EventType = EventType>
     const cursor = new Cursor(this.request())
     const events = await readAll(cursor)
     const head = cursor.head
-    return { events, head, unless: { match: this.#blinded(), after: head } }
+    return { events, head, unless: { match: writtenFilters(this.#blinded()), after: head } }
   }
 
   async explain(): Promise<{ plan: string; recordsTouched: number }> {

@@ -109,8 +109,8 @@ const HASHED = '#'
 export const keyOfFilters = (filters: string, fold: string): StateKey =>
   `${STATES_OF_QUERIES}${filters}\0${fold}\0` as StateKey
 
-/** Returns the same text for all keys whose filters differ only in the order of their lists. */
-export function canonicalKey(key: StateKey): string {
+/** Returns the same text for all keys whose filters differ only in the order of their lists, after `respell`. */
+export function canonicalKey(key: StateKey, respell = (filter: CheckedFilter) => filter): string {
   const sorted = (value: unknown): string => {
     if (typeof value !== 'object' || value === null) return stringifyJson(value)
     if (Array.isArray(value)) return `[${[...new Set(value.map(sorted))].sort()}]`
@@ -122,7 +122,7 @@ export function canonicalKey(key: StateKey): string {
     )
     return `{${members.sort()}}`
   }
-  const filters = filtersInName(key) ?? []
+  const filters = filtersInName(key)?.map(respell) ?? []
   return filters.length === 0 ? key : sorted(filters) + key.split('\0')[2]
 }
 

@@ -21,7 +21,7 @@ export function followedFilters(value: unknown, argument: string): readonly Chec
   if (value === undefined) return EVERYTHING
   if (!(value instanceof LogQuery)) return checkFilters(value, argument)
   const problem = LogQuery.unfollowable(value)
-  if (problem === undefined) return value.filters
+  if (problem === undefined) return LogQuery.filtersOf(value)
   throw invalidArgument(
     argument,
     `is a query with ${problem}, but this call follows all events that match, in log order: leave it out`,

@@ -4,7 +4,7 @@ import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
 import { parseJson } from '../../base/platform.js'
 import { boolean, oneOf, readFields } from '../../base/validate/options.js'
-import { checkPatterns, checkScopes } from '../../log/read/filter.js'
+import { checkPatterns, checkScopePatterns } from '../../log/read/filter.js'
 import { Restriction } from './restriction.js'
 
 export interface Claim {
@@ -118,7 +118,7 @@ export function checkClaim(value: unknown, name = CLAIM): Claim {
   }
   const restriction = new Restriction({
     ...(entity !== undefined && { entity: checkPatterns(entity, `${name}.entity`) }),
-    ...(scope !== undefined && { scope: checkScopes(scope, `${name}.scope`) }),
+    ...(scope !== undefined && { scope: checkScopePatterns(scope, `${name}.scope`) }),
   })
   return { right, restriction }
 }

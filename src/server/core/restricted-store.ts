@@ -31,7 +31,7 @@ import { OwnContention } from '../../log/contention.js'
 import type { StoreContext } from '../../log/context.js'
 import { StoreInfo } from '../../log/info.js'
 import { type Need, NOTE_NEED } from '../../log/needs.js'
-import { checkFilters } from '../../log/read/filter.js'
+import { checkStoredFilters } from '../../log/read/filter.js'
 import { StateLog } from '../../log/state/state-log.js'
 import { overRpc } from '../../log/state/values.js'
 import type { Writer } from '../../log/writer.js'
@@ -202,7 +202,7 @@ function restrictedWriter(whole: Writer, session: RestrictedSession): Writer {
     [ENCRYPT_DROPPED, (field) => whole.call(ENCRYPT_DROPPED, field).catch(withoutOwners)],
     // A limited token saves no state, so it cannot have lost any.
     [REFUSE_LOST_STATE, async () => {}],
-    [MAY_OWN_PURGED, (filters) => session.mayOwnPurged(checkFilters(filters, 'over'))],
+    [MAY_OWN_PURGED, (filters) => session.mayOwnPurged(checkStoredFilters(filters, 'over'))],
     // Nor can it use a snapshot, so no rule may take its fold for one that has them.
     [NOTE_NEED, (need: Need) => whole.call(NOTE_NEED, { ...need, fold: undefined })],
   ])

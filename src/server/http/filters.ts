@@ -1,7 +1,9 @@
 // Converts query parameters and JSON bodies into the store's filters.
+
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { withPrefixes } from '../../base/validate/no-pattern.js'
 import type { Fields } from '../../base/validate/options.js'
 import { dateOfTime, readTime } from '../../base/validate/time.js'
 import { parseFilter } from '../../log/codec/exact-numbers.js'
@@ -47,7 +49,7 @@ export function filterOf(parameters: URLSearchParams): Filter {
   }
   const [from, to] = [timeOf(parameters, 'since'), timeOf(parameters, 'until')]
   if (from || to) filter.clock = { ...(from && { from }), ...(to && { to }) }
-  return filter
+  return withPrefixes(filter)
 }
 
 function jsonOf(text: string, name: string): unknown {
@@ -85,10 +87,11 @@ export function withExactNumbers(value: unknown, json: string): unknown {
   return /"(?:payload|metadata)"|\\/.test(json) ? merged(value, parseFilter(json)) : value
 }
 
-/** Returns the filters of a body as the store takes them. JSON has neither dates nor bytes, so clocks come as text. */
+/** Returns the filters of a body as the store takes them. JSON has neither dates nor bytes, so clocks come as text, and so may prefixes. */
 export function matchOf(match: unknown): unknown {
-  const withClock = (filter: unknown): unknown => {
-    if (!isRecord(filter)) return filter
+  const converted = (given: unknown): unknown => {
+    if (!isRecord(given)) return given
+    const filter = withPrefixes(given)
     const { since, until, ...rest } = filter as Fields<'since' | 'until' | 'clock'>
     if (!('since' in filter || 'until' in filter))
       return isRecord(rest.clock) ? { ...rest, clock: rangeOf(rest.clock) } : filter
@@ -100,7 +103,7 @@ export function matchOf(match: unknown): unknown {
       throw invalidArgument('clock', 'cannot be combined with since and until: leave it out')
     return { ...rest, clock }
   }
-  return Array.isArray(match) ? match.map(withClock) : withClock(match)
+  return Array.isArray(match) ? match.map(converted) : converted(match)
 }
 
 /** Each bound is a time, or bytes in hexadecimal as events have them. */

@@ -13,7 +13,7 @@ import { integer, oneOf, readFields } from '../../../base/validate/options.js'
 import { refuseReceived, settlementError } from '../../../base/validate/settlement.js'
 import { dateOfTime, readTime } from '../../../base/validate/time.js'
 import { deliveryDurability } from '../../../log/bucket-durability.js'
-import { checkFilters } from '../../../log/read/filter.js'
+import { checkStoredFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { PullSettings } from '../../../types/index.js'
 import { shortened, textOf } from '../handler/failures.js'
@@ -112,7 +112,7 @@ export function checkDefinition(given: PullDefinition): PullDefinition {
     ...settingsOf(given.order, given.pull),
     due: given.due,
   })
-  const filters = checkFilters(given.filters, 'filter')
+  const filters = checkStoredFilters(given.filters, 'filter')
   return {
     ...given,
     name: consumerName(given.name),

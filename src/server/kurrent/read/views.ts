@@ -1,8 +1,10 @@
 // A name in KurrentDB's protocol can mean a stored stream, $all with an optional filter, or a stream of links such as
 // `$ce-order`, which Tetralog computes from a query. A view gives all three one interface: a filter for the engine, and a
 // further selection in JavaScript. Reads, subscriptions and groups all go through a view.
+
 import { resultBudget } from '../../../base/loop/turn-budget.js'
 import { now, pause } from '../../../base/platform.js'
+import { literalFact } from '../../../base/validate/no-pattern.js'
 import { storedBytes } from '../../../log/read/event.js'
 import { turnsOf } from '../../../log/read/read-turns.js'
 import type { Store } from '../../../store.js'
@@ -106,7 +108,7 @@ function queryOf(whole: Store, name: string): Selection | undefined {
     case 'category-':
       return { filter: category, select: oldest, entryOf: referenceTo }
     case 'et-':
-      return { filter: { fact: key === LINK_TYPE ? [] : key }, select: visible }
+      return { filter: { fact: key === LINK_TYPE ? [] : literalFact(key) }, select: visible }
     default:
       return { filter: category, select: visible, entryOf: copyIfLink }
   }
