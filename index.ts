@@ -94,6 +94,7 @@ export type {
   Filter,
   Fold,
   FoldWithFacts,
+  Formerly,
   Glob,
   ImportSource,
   IndexDefinition,

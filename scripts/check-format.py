@@ -104,7 +104,7 @@ def read_manifest(directory):
     check(len(data) >= 84 and data[:8] == b"TETRAMAN", "MANIFEST: no magic")
     check(zlib.crc32(data[:-4]) == struct.unpack("<I", data[-4:])[0], "MANIFEST: CRC")
     format_, length, incompatible = struct.unpack_from("<IIQ", data, 8)
-    if format_ not in (1, 2) or incompatible & ~1023:
+    if format_ not in (1, 2) or incompatible & ~2047:
         raise Unknown(f"MANIFEST: format {format_}, features {incompatible:#x}")
     store_id, generation, _created, count = struct.unpack_from("<16sQQI", data, 40)
     check(length == len(data) == 84 + 16 * count, "MANIFEST: length")
@@ -578,8 +578,8 @@ class Store:
         is_redaction = kind in (3, 4, 6, 7)
         for _ in range(fields.varint() if is_redaction else 0):
             field = fields.u8() if kind >= 6 else 0
-            check(field <= 2, "the kind of a redacted field")
-            if field == 0:
+            check(field <= 3, "the kind of a redacted field")
+            if field in (0, 3):
                 fields.take(*struct.unpack("<I", fields.take(4)))
             elif field == 1:
                 fields.take(16)

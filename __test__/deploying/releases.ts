@@ -3,7 +3,7 @@
 export const FIRST = {
   /** The name of the number of seats in the payloads that it appends. */
   field: 'seats',
-  /** The name that its `upcast` converts. */
+  /** The name that its `formerly` renames. */
   otherField: undefined as string | undefined,
   /** The facts that its fold, timers and table count as taking seats. */
   takingFacts: ['held'],

@@ -22,16 +22,18 @@ const schemas = {
   registered: z.object({ email: z.string(), phone: z.string() }),
 }
 
-function upcast({ fact, payload }) {
-  if (hasChannel && fact === 'held') return { channel: 'unknown', ...payload }
-  return payload?.[otherField] === undefined ? undefined : { [field]: payload[otherField] }
+const upcast = {
+  writes: { held: ['channel'] },
+  apply: ({ fact, payload }) => (fact === 'held' ? { channel: 'unknown', ...payload } : undefined),
 }
+const formerly = { held: { [field]: otherField }, blocked: { [field]: otherField } }
 
 const vault = personal && (await Store.open(place.vault, { shared: true }))
 const options = {
   schemas,
   onMissingField: 'fail',
-  ...((otherField || hasChannel) && { upcast }),
+  ...(otherField && { formerly }),
+  ...(hasChannel && { upcast }),
   ...(personal && {
     encryption: {
       keys: place.key,

@@ -1,4 +1,5 @@
 // The machines of each mode, and how their processes open and close their stores.
+
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Personal, Store } from '../../index.js'
@@ -7,6 +8,7 @@ import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
 import { commitLoneAppends } from '../../src/log/append/lone-appends.js'
 import { Share } from '../../src/rpc/share.js'
 import { RpcService } from '../../src/server/rpc-service.js'
+import { withRenames } from '../helpers/renames.js'
 import { SimulatedJournal } from './journal.js'
 import { between, chance, pick } from './random.js'
 import { hooks, type Process, sim } from './scheduler.js'
@@ -66,8 +68,9 @@ export class Machine {
     const own = sim.current.local(opened)
     if (personal) own.vault ??= await this.#open('vault', {})
     const declared = declarationOf(this)
-    const encryption = declared && { keys: MASTER_KEY, vault: own.vault, personal: declared }
-    own.store = await this.#open('store', { encryption })
+    const { formerly, ...facts } = withRenames(declared)
+    const encryption = declared && { keys: MASTER_KEY, vault: own.vault, ...facts }
+    own.store = await this.#open('store', { encryption, formerly })
     return own.store
   }
 

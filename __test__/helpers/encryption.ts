@@ -1,4 +1,5 @@
 // Stores with a vault.
+
 import { expect } from 'vitest'
 import {
   type ErasureReason,
@@ -8,6 +9,7 @@ import {
   type StoreOptions,
 } from '../../index.js'
 import { stores } from './cleanup.js'
+import { withRenames } from './renames.js'
 import { openStore, temporaryFolder } from './stores.js'
 
 export const keys = generateKey()
@@ -29,10 +31,11 @@ export async function encryptingStore(options: StoreOptions = {}) {
 export async function releases() {
   const [path, vault] = [temporaryFolder(), await memoryVault()]
   let store: Store | undefined
-  return async (personal?: object, { clear, ...more }: Record<string, unknown> = {}) => {
+  return async (declared?: object, { clear, ...more }: Record<string, unknown> = {}) => {
     await store?.close()
-    const encryption = personal && { keys, vault, personal, clear }
-    store = await openStore(path, { durability: 'none', encryption, ...more } as never)
+    const { personal, formerly } = withRenames(declared)
+    const encryption = declared && { keys, vault, personal, clear }
+    store = await openStore(path, { durability: 'none', encryption, formerly, ...more } as never)
     return store
   }
 }

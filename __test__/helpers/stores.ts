@@ -52,13 +52,14 @@ export async function memoryStore(options?: { maxPayloadBytes?: number }): Promi
 /** Gives a client of a store, whose `close()` closes both. The server runs in this thread, which saves starting one. */
 async function inWay(
   store: Store,
-  { upcast, schemas, onMissingField, encryption }: StoreOptions = {},
+  { formerly, upcast, schemas, onMissingField, encryption }: StoreOptions = {},
 ): Promise<Store> {
   if (WAY !== 'connected') return store
   const { listen } = await import('../../src/server/listen.js')
   const server = await listen(keep(store), serveOptions({ host: '127.0.0.1', port: 0 }))
   const client = await Store.connect(server.url, {
     token: server.token,
+    formerly,
     upcast,
     schemas,
     onMissingField,

@@ -24,7 +24,7 @@ const changed = (text: string) => expect.stringMatching(`^TETRALOG_VALUE_CHANGED
 const DATES = '{ payload: { at: [new Date()] } }, { metadata: { at: new Date() } }'
 
 test('a date is reported once, unless the types say that it is text, or an upcast may revive it', async () => {
-  const all = ['{}', '{ upcast() {} }', '{ schemas: { a: anything } }']
+  const all = ['{}', '{ upcast: { writes: [], apply() {} } }', '{ schemas: { a: anything } }']
   expect(await Promise.all(all.map((options) => warningsOf(DATES, options)))).toEqual([
     [changed('Date in its payload'), changed('Date in its metadata')],
     [changed('Date in its metadata')],

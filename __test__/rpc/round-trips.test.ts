@@ -231,8 +231,8 @@ test('a command gets its events as the server has stored them, through its schem
     export default { paid: { '~standard': { version: 1, vendor: 'test', validate } } }`,
   )
   const { url, token } = await (await plainStore()).serve({ host: '127.0.0.1', port: 0, schemas })
-  const upcast = ({ payload }: { payload: unknown }) => ({ ...(payload as object), seen: true })
-  const client = await connected(url, { token, upcast })
+  const apply = ({ payload }: { payload: unknown }) => ({ ...(payload as object), seen: true })
+  const client = await connected(url, { token, upcast: { writes: 'all', apply } })
   const all: Fold<unknown[]> = {
     initial: () => [],
     apply: (list, event: RecordedEvent) => [...list, [event.toJSON(), event.payload]],

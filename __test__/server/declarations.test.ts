@@ -1,4 +1,5 @@
 // A declaration of personal data reaches the processes that are already running, whatever their release.
+
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,6 +19,7 @@ import {
   register,
   registered,
 } from '../helpers/encryption.js'
+import { withRenames } from '../helpers/renames.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { bearer, served } from './servers.js'
@@ -88,8 +90,10 @@ describe('a new release changes a field that the old one filters on', () => {
   async function releases() {
     const [store, vault] = [await memoryStore(), await memoryVault()]
     const { url, token } = await store.serve({ port: 0 })
-    const connect = (personal: object) =>
-      Store.connect(url, { token, encryption: { keys, vault, personal: personal as never } })
+    const connect = (declared: object) => {
+      const { personal, formerly } = withRenames(declared)
+      return Store.connect(url, { token, formerly, encryption: { keys, vault, personal } })
+    }
     return { store, url, token, connect }
   }
 

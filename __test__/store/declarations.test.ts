@@ -291,15 +291,36 @@ describe('a renamed field', () => {
       placed: { subject, except: ['customer', 'tel'], formerly: { tel: 'phone' } },
     })
     await newer.append(order('a', { tel: '555' }))
-    await expect(newer.redact('order:a', { members: ['tel'] })).rejects.toThrow(/list both names/)
+    expect(await newer.redact('order:a', { members: ['tel'], dryRun: true })).toMatchObject({
+      events: 2,
+    })
     // This is the rule as the older release has saved it.
     const rule = { name: 'rule', match: [{ ...match, fact: [fact] }], maxCount: 1 }
     expect(await contextOf(newer, 'test').writer.call(RULE_DRY_RUN, rule as never)).toBe(1)
     expect(await (await open(LOOSE)).query(match).count()).toBe(2)
+    await expect((await open()).redact('order:a', { members: ['tel'] })).rejects.toThrow(
+      /list both names/,
+    )
+  })
+
+  test('stays unique while the two steps of a deployment each name the other', async () => {
+    const open = await releases()
+    await claim(await open(searchable('mail')), { mail: 'one' })
+    const steps = [
+      ['mail', 'email'],
+      ['email', 'mail'],
+    ] as const
+    for (const [field, other] of [...steps, ...steps]) {
+      const store = await open(searchable(field, { [field]: other }))
+      await claim(store, { [field]: field }).catch(() => {})
+      await expect(claim(store, { [field]: 'one' })).rejects.toMatchObject(TAKEN)
+      expect((await store.event(0))?.payload).toMatchObject({ [field]: 'one' })
+    }
+    expect(await (await open()).query({ fact }).count()).toBe(3)
   })
 
   test.each([
-    [{ mail: 'email' }, /new name first/],
+    [{ email: ['$encrypted'] }, /holds the envelope/],
     [{ email: 'customer' }, /also in except/],
     [{ email: 'email' }, /twice/],
     ['mail', /must be an object/],
@@ -390,6 +411,10 @@ test('erase() warns if a dead letter keeps its event from a consumer', async () 
 test('a new field in except does not count as encrypted because upcast gives it a default', async () => {
   const open = await releases()
   await (await open(STRICT)).append(order('a', { address: 'Lane 1' }))
-  const upcast = ({ payload }: { payload: object }) => ({ phone: null, ...payload })
-  expect(await warningsOf('TETRALOG_DECLARATION', () => open(LOOSE, { upcast }))).toEqual([])
+  const apply = ({ payload }: { payload: object }) => ({ phone: null, ...payload })
+  expect(
+    await warningsOf('TETRALOG_DECLARATION', () =>
+      open(LOOSE, { upcast: { writes: ['phone'], apply } }),
+    ),
+  ).toEqual([])
 })

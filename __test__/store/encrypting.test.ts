@@ -158,7 +158,10 @@ describe('a payload', () => {
     const validate = (value: unknown) =>
       typeof value === 'number' ? { value: value * 2 } : { issues: [{ message: 'no number' }] }
     const schemas = { f: { '~standard': { version: 1, vendor: 'test', validate } } } as const
-    const { store, vault } = await encryptingStore({ schemas, upcast: ({ payload }) => [payload] })
+    const { store, vault } = await encryptingStore({
+      schemas,
+      upcast: { writes: 'all', apply: ({ payload }) => [payload] },
+    })
     await store.append(secretOf('ada', 2))
     await expect(store.append(secretOf('ada', 'x'))).rejects.toThrow(
       /does not fit the schema of 'f'/,

@@ -42,11 +42,11 @@ describe('plaintext that names no subject', () => {
   test('is attributed by an upcast', async () => {
     const open = await releases()
     await (await open()).append(OLD)
-    const upcast = ({ payload }: { payload: typeof OLD.payload }) => ({
+    const apply = ({ payload }: { payload: typeof OLD.payload }) => ({
       customer: payload?.customerId,
       ...payload,
     })
-    const store = await open(BY_FIELD, { upcast })
+    const store = await open(BY_FIELD, { upcast: { writes: 'all', apply } })
     await store.append(shipped('8'))
     expect(await store.erase('8')).toEqual(erasure(1))
     expect(await store.erase('7')).toMatchObject({ ...erasure(0, 'readable'), readable: 1 })

@@ -164,7 +164,10 @@ test('an event that was read can be appended to another store', async () => {
 
 test('JSON has the upcast payload, and still verifies and imports as it is stored', async () => {
   const store = await Store.memory({
-    upcast: ({ fact }) => (fact === 'placed' ? { cents: 300 } : undefined),
+    upcast: {
+      writes: 'all',
+      apply: ({ fact }) => (fact === 'placed' ? { cents: 300 } : undefined),
+    },
   })
   await store.append([PLACED, PAID, { entity: 'order:3', fact: 'placed' }])
   const events = await store.all().toArray()

@@ -331,7 +331,7 @@ describe('a saved state that may be another one is made anew:', () => {
       await store.project(payloads, { fact: 'paid' }).upTo(),
     ]
     expect(await states()).toEqual([[1], [1]])
-    await reopen({ upcast: () => 'one' })
+    await reopen({ upcast: { writes: 'all', apply: () => 'one' } })
     expect(await states()).toEqual([['one'], ['one']])
     await reopen()
     expect(await states()).toEqual([[1], [1]])

@@ -15,8 +15,8 @@ describe('each attempt at an event gets it as it is stored', () => {
     ['JSON', { payload: stored, metadata: { by: 'ada' } }, undefined],
     ['bytes', { payload: bytes(), metadata: bytes() }, undefined],
     ['what upcast gives', { payload: stored }, (event: RecordedEvent) => event.payload],
-  ])('with %s', async (_, fields, upcast) => {
-    const store = await Store.memory({ upcast })
+  ])('with %s', async (_, fields, apply) => {
+    const store = await Store.memory({ upcast: apply && { writes: [], apply } })
     await store.append({ entity: 'order:1', fact: 'placed', ...fields })
     const seen: unknown[] = []
     const spoil = (event: RecordedEvent): void => {

@@ -124,13 +124,16 @@ describe("with onMissingField: 'fail'", () => {
     expect((await strict.load(count, 'show:1')).state).toBe(3)
     expect((await strict.event(1))?.payload).toEqual({ quantity: 3 })
     await strict.close()
-    const store = await openStore(path, { ...STRICT, upcast: toSeats })
+    const store = await openStore(path, { ...STRICT, upcast: { writes: 'all', apply: toSeats } })
     expect((await store.load(taken, 'show:1')).state).toBe(6)
   })
 
   test("no command decides on an earlier command's event that an upcast has spoiled", async () => {
-    const upcast = ({ payload }: RecordedEvent) => ({ seats: Object(payload).quantity })
-    const store = await openStore(temporaryFolder(), { ...STRICT, upcast })
+    const apply = ({ payload }: RecordedEvent) => ({ seats: Object(payload).quantity })
+    const store = await openStore(temporaryFolder(), {
+      ...STRICT,
+      upcast: { writes: 'all', apply },
+    })
     const hold = () => store.execute(taken, 'show:1', () => held({ seats: 1 }))
     const errors = await Promise.all([1, 2, 3].map(() => hold().catch(({ code }) => code)))
     expect([errors, await store.head()]).toEqual([[ERROR, ERROR, ERROR], 0])
@@ -168,7 +171,7 @@ describe("with onMissingField: 'fail'", () => {
       await expect.poll(() => failures.length, { timeout: 20_000 }).toBeGreaterThan(1)
       expect([seen, failures[1]]).toMatchObject([[1], { attempt: 1, error: { code: ERROR } }])
       await old.close()
-      const next = await openStore(path, { ...STRICT, upcast: toSeats })
+      const next = await openStore(path, { ...STRICT, upcast: { writes: 'all', apply: toSeats } })
       await (
         await next.consume('mail', {}, handler, { from: 'start', ...options, attempts: 1 })
       ).upTo()
@@ -206,7 +209,7 @@ describe("with onMissingField: 'fail'", () => {
     }
     expect([positions, await old.consumers.receive('jobs', { waitMs: 0 })]).toEqual([[0, 2], []])
     await old.close()
-    const next = await openStore(path, { ...STRICT, upcast: toSeats })
+    const next = await openStore(path, { ...STRICT, upcast: { writes: 'all', apply: toSeats } })
     const leases = await next.consumers.receive('jobs', { waitMs: 20_000 })
     expect(leases).toMatchObject([{ attempt: 1, event: { payload: { seats: 3 } } }])
   })
@@ -226,7 +229,10 @@ describe("with onMissingField: 'fail'", () => {
   })
 
   test('in an encrypting store, the problem of a SQL projection names the field and the remedy', async () => {
-    const { store } = await encryptingStore({ ...STRICT, upcast: () => ({}) })
+    const { store } = await encryptingStore({
+      ...STRICT,
+      upcast: { writes: 'all', apply: () => ({}) },
+    })
     await store.append({ ...held({ seats: 1 }), encrypt: { subject: 'ada' } })
     const projection = await counting(store, memoryDatabase(), { onRetry() {} })
     onTestFinished(() => projection.close())
@@ -242,7 +248,11 @@ describe("with onMissingField: 'fail'", () => {
 
   testOfWriter('a scenario fails instead of waiting for its consumer', async () => {
     const start = (store: Store) => store.consume('mail', {}, () => {}, { from: 'start' })
-    const scenario = given(held({ seats: 1 })).with({ ...STRICT, upcast: () => ({}), start })
+    const scenario = given(held({ seats: 1 })).with({
+      ...STRICT,
+      upcast: { writes: 'all', apply: () => ({}) },
+      start,
+    })
     await expect(scenario.appends()).rejects.toMatchObject({ code: ERROR })
   })
 })

@@ -122,68 +122,6 @@ describe('a running projection', () => {
   })
 })
 
-describe('the members of a redaction', () => {
-  const payload = {
-    name: 'Ada',
-    game: 'go',
-    active: true,
-    email: 'a@b',
-    address: { street: 'Lane' },
-    items: [{ to: 'Bo' }],
-  }
-  const redact = (...members: string[]) =>
-    warningsOf('TETRALOG_FIELD_NAME', () => store.redact('person', { members }))
-  const register = () =>
-    store.append({ entity: 'person', fact: 'registered', payload, metadata: { ip: '1' } })
-
-  test('warn once of a path or a typo', async () => {
-    await register()
-    for (const path of [
-      'address.street',
-      'payload.email',
-      'metadata.ip',
-      'items[0].to',
-      'items.to',
-    ])
-      expect(await redact(path)).toEqual(once('is a path'))
-    expect(await redact('eMail')).toEqual(once('spell'))
-    expect(await redact('name', 'adress', 'address.street')).toEqual(once('members[1]'))
-  })
-
-  test('warn of a name that only nested fields have', async () => {
-    await register()
-    await store.append({ entity: 'person', fact: 'ordered', payload: { item: { name: 'tea' } } })
-    expect(await redact('name', 'street')).toEqual([expect.stringMatching(/\[1\].* only inside/)])
-    expect(await redact('name')).toEqual([])
-  })
-
-  test('are not quoted, and cause a limited number of warnings', async () => {
-    const names = Array.from({ length: 30 }, (_, nth) => `Ada ${nth}`)
-    const guests = Object.fromEntries(names.map((name) => [name, 1]))
-    await store.append({ entity: 'person', fact: 'invited', payload: { guests } })
-    expect(await redact(...names.map((name) => `guests.${name}`))).toEqual(
-      Array(20).fill(expect.not.stringContaining('Ada')),
-    )
-  })
-
-  test('may be absent, or redacted already', async () => {
-    await register()
-    const members = ['name', 'phone', 'address', 'address.street']
-    expect([await redact(...members), await redact(...members)]).toEqual([[], []])
-  })
-
-  testOfWriter('warn of a name that only upcast gives to stored data', async () => {
-    const upcast = (event: RecordedEvent) => ({
-      contact: event.json<typeof payload>().email,
-      phone: 'unknown',
-      subscribed: true,
-    })
-    store = await openStore(temporaryFolder(), { upcast })
-    await register()
-    expect(await redact('contact', 'phone', 'subscribed')).toEqual(once('members[0]'))
-  })
-})
-
 testOfWriter(
   'a rule spares the keys of a vault, but not other events with their fact',
   async () => {

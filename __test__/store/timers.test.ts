@@ -1,5 +1,7 @@
 // Consumers with the option `due`.
+
 import { expect, test } from 'vitest'
+import type { Due } from '../../index.js'
 import {
   type ConsumerOptions,
   generateKey,
@@ -7,6 +9,7 @@ import {
   type RecordedEvent,
   Store,
 } from '../../index.js'
+import { withFormerPaths } from '../../src/features/consumers/due.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -221,8 +224,8 @@ test('an event without a valid time is parked, with a message that names the pat
 
 test('the due time is read as it is stored, and the handler gets the event decrypted and upcast', async () => {
   const encryption = { keys: generateKey(), vault: await Store.memory() }
-  const upcast = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
-  const store = await openStore(temporaryFolder(), { encryption, upcast })
+  const apply = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
+  const store = await openStore(temporaryFolder(), { encryption, upcast: { writes: 'all', apply } })
   const event = { ...timer('a', PAST), payload: { at: PAST, name: 'Ada' } }
   await store.append({ ...event, encrypt: { subject: 'ada', except: ['at'] } })
   await store.append({ ...event, encrypt: { subject: 'ada' } })
@@ -339,17 +342,21 @@ test('a wrong due is refused', async () => {
   expect(await store.consumers.get('c')).toBeUndefined()
 })
 
-const RENAMED = { due: { at: 'payload.on', formerly: 'payload.at' } }
+const RENAMED = { due: { at: 'payload.on' } }
+const formerly = { set: { on: 'at' } }
 
 test.each(KINDS)('%s keeps its timers through a rename of the field', async (_, kind) => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
-  const store = await memoryStore()
+  const path = temporaryFolder()
+  const before = await openStore(path)
   const later = Date.now() + DAY
   const renamed = (entity: string, on: number) => ({ entity, ...SET, payload: { on } })
-  await store.append([timer('waits', later), renamed('parked', later), renamed('overdue', 1)])
-  const old = await consuming(store, { ...DUE, ...kind, onParked() {} })
+  await before.append([timer('waits', later), renamed('parked', later), renamed('overdue', 1)])
+  const old = await consuming(before, { ...DUE, ...kind, onParked() {} })
   await old.consumer.upTo()
   await old.consumer.close()
+  await before.close()
+  const store = await openStore(path, { formerly })
   const { fired, consumer, info } = await consuming(store, { ...RENAMED, ...kind })
   await store.append([timer('old', PAST), renamed('new', PAST + 1)])
   await eventually(() => expect(fired).toEqual(['old', 'new']))
@@ -360,15 +367,24 @@ test.each(KINDS)('%s keeps its timers through a rename of the field', async (_, 
     scheduled: 2,
     parked: 0,
     nextDueAt: new Date(later),
-    due: { formerly: ['payload.at'] },
   })
+})
+
+test.each(KINDS)('%s keeps the former paths that it was stored with', async (_, kind) => {
+  const store = await memoryStore()
+  const due = withFormerPaths({ at: 'payload.on', formerly: 'payload.at' }) as Due
+  await (await consuming(store, { due, ...kind })).consumer.close()
+  const { fired, info } = await consuming(store, { ...RENAMED, ...kind })
+  await store.append(timer('old', PAST))
+  await eventually(() => expect(fired).toEqual(['old']))
+  expect(await info()).toMatchObject({ due: { formerly: ['payload.at'] } })
 })
 
 testOfWriter('a retry fires no timer early whose field is missing', async () => {
   const time = manualTime(new Date('2026-01-01'))
-  await using store = await Store.memory({ time })
+  await using store = await Store.memory({ time, formerly })
   await store.append(timer('a', '2026-01-03'))
-  const wrong = await consuming(store, { due: { at: 'payload.on' }, onParked() {} })
+  const wrong = await consuming(store, { due: { at: 'payload.in' }, onParked() {} })
   await wrong.consumer.upTo()
   expect(await store.consumers.retry('c')).toBe(1)
   await wrong.consumer.upTo()
@@ -376,11 +392,10 @@ testOfWriter('a retry fires no timer early whose field is missing', async () => 
   await wrong.consumer.close()
   await (await consuming(store, RENAMED)).consumer.close()
   await store.consumers.retry('c')
-  for (const formerly of ['at', 'occurredAt'])
-    await rejectedArgument(
-      () => consuming(store, { due: { at: 'payload.on', formerly } }),
-      'options.due.formerly',
-    )
+  await rejectedArgument(
+    () => consuming(store, { due: { at: 'payload.on', formerly: 'payload.at' } as Due }),
+    'options.due.formerly',
+  )
   const { fired } = await consuming(store, RENAMED)
   await time.advance(2 * DAY - 1)
   expect(fired).toEqual([])

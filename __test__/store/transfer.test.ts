@@ -127,7 +127,9 @@ test('a store of the first release is exported with all that it says', async () 
 })
 
 test('an export has payloads as they are stored, whatever upcast makes of them', async () => {
-  const store = await openStore(temporaryFolder(), { upcast: () => ({ total: 'changed' }) })
+  const store = await openStore(temporaryFolder(), {
+    upcast: { writes: ['total'], apply: () => ({ total: 'changed' }) },
+  })
   await store.append({ entity: 'a', fact: 'f', payload: { total: 3 } })
   expect((await store.latest('a'))?.payload).toEqual({ total: 'changed' })
   for (const format of FORMATS) expect(await exportText(store, { format })).toContain('{"total":3}')

@@ -5,13 +5,14 @@ import { refused, rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 
 /** Turns `{ name }` of version 1 into `{ first, last }`. */
-function upcast(event: RecordedEvent): unknown {
+function apply(event: RecordedEvent): unknown {
   const { name } = (event.payload ?? {}) as { name?: string }
   if (event.fact !== 'named' || name === undefined) return undefined
   const [first, last] = name.split(' ')
   return { first, last }
 }
 
+const upcast = { writes: { named: ['first', 'last'] }, apply }
 const old = { entity: 'user:1', fact: 'named', payload: { name: 'Ada Lovelace' } }
 const today = { first: 'Ada', last: 'Lovelace' }
 
@@ -39,7 +40,7 @@ test('every way of reading gives the payload of today', async () => {
   }
 })
 
-test('bytes(), text(), json() and filters have what is stored', async () => {
+test('bytes(), text() and json() have what is stored', async () => {
   const path = temporaryFolder()
   const writer = await Store.open(path)
   await writer.append(old)
@@ -59,7 +60,7 @@ test('is called when a payload is first read, and its error reaches everybody wh
     calls++
     throw failed
   }
-  await using store = await Store.memory({ upcast: fail })
+  await using store = await Store.memory({ upcast: { writes: [], apply: fail } })
   await store.append(old)
   const event = (await store.event(0)) as RecordedEvent
   expect([event.fact, event.json(), calls]).toEqual(['named', old.payload, 0])
@@ -82,9 +83,54 @@ test('is called when a payload is first read, and its error reaches everybody wh
   await consumer.close()
 })
 
-test('must be a function, and not async', async () => {
-  await rejectedArgument(() => Store.memory({ upcast: 3 as never }), 'options.upcast')
-  await using store = await Store.memory({ upcast: async () => today })
+test('must name what it writes, and not be async', async () => {
+  for (const [given, argument] of [
+    [3, ''],
+    [apply, ''],
+    [{ apply }, '.writes'],
+    [{ apply, writes: { named: 'first' } }, '.writes.named'],
+    [{ writes: [] }, '.apply'],
+  ])
+    await rejectedArgument(
+      () => Store.memory({ upcast: given as never }),
+      `options.upcast${argument}`,
+    )
+  await using store = await Store.memory({ upcast: { writes: [], apply: async () => today } })
   await store.append(old)
   await rejectedArgument(async () => (await store.event(0))?.payload, 'options.upcast')
+})
+
+test.each([apply, ({ payload }: RecordedEvent) => Object.assign(Object(payload), today)])(
+  'cannot write a field that it has not named',
+  async (apply) => {
+    await using store = await Store.memory({ upcast: { writes: ['first'], apply } })
+    await store.append(old)
+    const event = await store.event(0)
+    expect(() => event?.payload).toThrow("'last': add that field to upcast.writes")
+  },
+)
+
+test('gets the event after formerly has renamed its fields', async () => {
+  const formerly = { named: { name: 'title' } }
+  const stored = { title: old.payload.name }
+  const seen: unknown[] = []
+  const spying = (event: RecordedEvent) => {
+    seen.push(event.json(), event.position)
+    return apply(event)
+  }
+  await using store = await Store.memory({ formerly, upcast: { ...upcast, apply: spying } })
+  await store.append({ ...old, payload: stored })
+  expect([(await store.event(0))?.payload, seen]).toEqual([today, [stored, 0]])
+})
+
+test('a redaction is refused while the data stays in the field that upcast takes it from', async () => {
+  await using store = await Store.memory({ upcast })
+  await store.append([old, { ...old, payload: today }])
+  await expect(store.redact('user:1', { members: ['last'] })).rejects.toThrow('only from upcast')
+  await store.redact('user:1', { members: ['name'] })
+  await store.redact('user:1', { members: ['last'] })
+  expect((await store.all().toArray()).map(({ payload }) => payload)).toEqual([
+    {},
+    { first: 'Ada' },
+  ])
 })

@@ -33,6 +33,7 @@ const KEYS = [
   'connectTimeoutMs',
   'onConnectionChange',
   'signal',
+  'formerly',
   'upcast',
   'schemas',
   'onMissingField',

@@ -28,7 +28,6 @@ import { StoreInfo } from '../log/info.js'
 import { Needs } from '../log/needs.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { Session } from '../log/read/session.js'
-import { upcastRenameCheck } from '../log/read/upcast-renames.js'
 import { RecentStates } from '../log/recent-states.js'
 import { SharedLocks } from '../log/shared-lock.js'
 import { ShutdownSteps } from '../log/shutdown-steps.js'
@@ -140,7 +139,7 @@ export function newContext(
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
   queue.hasUpcast = session.hasUpcast
-  if (session.hasUpcast) queue.declarations.onFilters = upcastRenameCheck(weakRef(session))
+  queue.declarations.conversion = session.upcast
   return {
     durability,
     needs,

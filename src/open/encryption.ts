@@ -25,11 +25,12 @@ import type { StoreContext } from '../log/context.js'
 import type { DeclarationHistory } from '../log/personal/read/declaration-history.js'
 import {
   checkClearFacts,
-  checkDeclarations,
+  checkOwnDeclarations,
   type Declarations,
   fieldLists,
   withFormerNames,
 } from '../log/personal/read/declarations.js'
+import type { Conversion } from '../log/read/conversion.js'
 import { readHead } from '../log/read/single-events.js'
 import type { BucketSettings } from './bucket/options.js'
 import { serveVaultUploads } from './bucket/vault-uploads.js'
@@ -46,6 +47,7 @@ interface EncryptingOptions {
   readonly signal?: AbortSignal | undefined
   readonly bucket?: BucketSettings | undefined
   readonly node?: unknown
+  readonly upcast?: Conversion | undefined
   readonly readOnly?: boolean | undefined
 }
 
@@ -68,7 +70,9 @@ export function openEncrypting<O extends EncryptingOptions>(
       vaultIsBackedUp = false,
     } = (isRecord(encryption) ? encryption : {}) as Fields<(typeof KEYS)[number]>
     const declared =
-      personal === undefined ? new Map() : checkDeclarations(personal, `${ARGUMENT}.personal`)
+      personal === undefined
+        ? new Map()
+        : checkOwnDeclarations(personal, `${ARGUMENT}.personal`, options.upcast?.renames)
     const clearFacts = checkClearFacts(clear, `${ARGUMENT}.clear`, declared)
     const isBackedUp = boolean(vaultIsBackedUp, `${ARGUMENT}.vaultIsBackedUp`)
     refuseUnknownFacts(declared, options.schemas)

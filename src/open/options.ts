@@ -6,7 +6,6 @@ import {
   boolean,
   type Fields,
   integer,
-  optionalFunction,
   optionalSignal,
   readFields,
 } from '../base/validate/options.js'
@@ -16,11 +15,12 @@ import { durabilityNumber } from '../log/append/durability.js'
 import { type PayloadSchemas, programSchemas } from '../log/append/payload-schemas.js'
 import { notOnNodes, withoutBucket } from '../log/bucket-durability.js'
 import type { NodeSettings } from '../log/node-settings.js'
+import { type Conversion, conversionOf } from '../log/read/conversion.js'
 import type { NativeOptions } from '../native/binding.js'
 import { DURABILITY } from '../native/layouts.js'
 import { type SimulatedTime, simulatedTimeOf } from '../native/manual-time.js'
 import type { ProgressOptions } from '../native/progress.js'
-import type { MemoryOptions, RepairOptions, StoreOptions, Upcast } from '../types/index.js'
+import type { MemoryOptions, RepairOptions, StoreOptions } from '../types/index.js'
 import { type BucketChoice, bucketChoice } from './bucket/options.js'
 
 const MIB = 1024 * 1024
@@ -28,7 +28,7 @@ const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
 /** The engine's settings, and those that only the TypeScript code uses. */
 export interface EngineOptions extends NativeOptions, BucketChoice {
-  readonly upcast: Upcast | undefined
+  readonly upcast: Conversion | undefined
   readonly schemas: PayloadSchemas | undefined
   /** Not validated yet: `openEncrypting()` validates and removes it. */
   readonly encryption?: unknown
@@ -39,6 +39,7 @@ export interface EngineOptions extends NativeOptions, BucketChoice {
 const MEMORY_KEYS = [
   'maxPayloadBytes',
   'segmentMaxBytes',
+  'formerly',
   'upcast',
   'schemas',
   'onMissingField',
@@ -148,7 +149,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     maxPayloadBytes: number('maxPayloadBytes', 1, 48 * MIB),
     segmentMaxBytes: number('segmentMaxBytes', MIB, 4096 * MIB - 1),
     networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
-    upcast: optionalFunction<Upcast>(upcast, 'options.upcast'),
+    upcast: conversionOf(upcast, fields.formerly),
     schemas: programSchemas(schemas, fields.onMissingField),
     ...(fields.compressAfterBytes !== undefined && {
       compressAfterBytes: number('compressAfterBytes', 0, MAX_INTEGER),

@@ -8,9 +8,10 @@ import { warn } from '../base/warnings.js'
 import { PayloadSchemas } from '../log/append/payload-schemas.js'
 import {
   checkClearFacts,
-  checkDeclarations,
+  checkOwnDeclarations,
   type Declarations,
 } from '../log/personal/read/declarations.js'
+import { checkRenames } from '../log/read/renames.js'
 
 const LOADING_MS = 30_000
 
@@ -33,6 +34,7 @@ interface Exports {
   readonly encrypted?: unknown
   readonly personal?: unknown
   readonly clear?: unknown
+  readonly formerly?: unknown
 }
 
 /** A module that was compiled to CommonJS has all its exports inside the default one, and the compiler's mark beside them. */
@@ -59,12 +61,15 @@ export async function loadSchemas(
     throw refused(`which cannot be loaded: ${messageOf(error)}${advice}`)
   })
   if (module === undefined) throw refused(`which has not loaded in ${LOADING_MS / 1000} seconds`)
-  const { default: byFact, encrypted = [], personal, clear } = exportsOf(module)
+  const { default: byFact, encrypted = [], personal, clear, formerly } = exportsOf(module)
   const example = "write 'export default { placed: schema }'"
   if (byFact === undefined) throw refused(`which has no default export: ${example}`)
   let schemas: PayloadSchemas
   try {
-    const declared = personal === undefined ? new Map() : checkDeclarations(personal, 'personal')
+    const declared =
+      personal === undefined
+        ? new Map()
+        : checkOwnDeclarations(personal, 'personal', checkRenames(formerly, 'formerly'))
     schemas = new PayloadSchemas(byFact, {
       encrypted: new Set(Array.isArray(encrypted) ? encrypted : []),
       personal: new Map([...declared, ...(ofStore ?? [])]),

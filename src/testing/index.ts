@@ -247,7 +247,7 @@ async function execute(
 async function withStoredValues(
   expected: Expected,
   actual: RecordedEvent | undefined,
-  { schemas, upcast }: Plan['setup'],
+  { schemas, formerly, upcast }: Plan['setup'],
 ): Promise<Expected> {
   if (actual === undefined) return expected
   const { entity, fact } = actual
@@ -257,7 +257,11 @@ async function withStoredValues(
   return {
     ...expected,
     ...(differs('payload') &&
-      (await readBack('payload', { entity, fact, payload, contentType }, { schemas, upcast }))),
+      (await readBack(
+        'payload',
+        { entity, fact, payload, contentType },
+        { schemas, formerly, upcast },
+      ))),
     ...(differs('metadata') && (await readBack('metadata', { entity, fact, metadata }))),
   }
 }

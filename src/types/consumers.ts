@@ -78,11 +78,6 @@ export interface Due {
    * the stored event, so it must not be encrypted. An event without a valid time is dead-lettered.
    */
   readonly at?: string | readonly string[] | undefined
-  /**
-   * The path that the field had before it was renamed, such as `'payload.endsAt'`, or a list of such paths. An event
-   * that lacks `at` is due by the first of these that it has.
-   */
-  readonly formerly?: string | readonly (string | readonly string[])[] | undefined
   /** Milliseconds to add to that time. A negative number fires the timer earlier. Default: 0. */
   readonly afterMs?: number | undefined
 }
@@ -366,7 +361,10 @@ export interface ConsumerInfo {
   /** The filters that select its events. */
   readonly filters: readonly Filter[]
   /** When its events are due. Present only for a consumer with timers. */
-  readonly due?: Due
+  readonly due?: Due & {
+    /** The former paths of the field, if it was given any over HTTP or by an earlier release. */
+    readonly formerly?: readonly (string | readonly string[])[]
+  }
   /** Its stored options. Present only for a pull consumer, or one with `distribute`. */
   readonly pull?: PullSettings
 }

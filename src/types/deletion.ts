@@ -39,10 +39,11 @@ export interface DeleteOptions {
 /** The options of {@link Store.redact}. Without `members` and `tags`, the whole payload and metadata are removed. */
 export interface RedactOptions extends DeleteOptions {
   /**
-   * The top-level fields to remove from the payload and the metadata, where these are JSON objects. Events that have
-   * none of the fields are not changed or counted.
+   * The fields to remove from the payload and the metadata, where these are JSON objects. Events that have none of the
+   * fields are not changed or counted.
    *
-   * To remove nested data, name its top-level field. To redact text, bytes or an array, leave this option out.
+   * A nested field is a path, such as `'payment.card'`. A path reaches every item of a list, as in `'lines.sku'`. Begin it
+   * with `'payload.'` or `'metadata.'` to leave the other part alone. To redact text or bytes, leave this option out.
    */
   readonly members?: readonly string[] | undefined
   /**

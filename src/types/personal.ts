@@ -43,14 +43,6 @@ export interface PersonalFact {
    * declaration.
    */
   readonly clearTags?: readonly string[] | undefined
-  /**
-   * The former names of renamed fields, such as `{ email: 'mail' }`. Filters on the new name then match older events too.
-   * It applies to the subject's field, and to those in `except` and `searchable`. The store remembers the names, and an
-   * empty list makes it forget them.
-   */
-  readonly formerly?:
-    | { readonly [field: string]: '' | AnyString | StringList | undefined }
-    | undefined
 }
 
 /** Any string. Unlike `string`, it does not absorb the literal types in a union. */
@@ -156,15 +148,11 @@ type ValidFact<D, Field extends string> = {
   readonly [K in keyof D]: K extends 'subject'
     ? SubjectPath<Field> | IfWidened<Extract<D[K], string>> | readonly IfWidened<ItemOf<D[K]>>[]
     : K extends 'except' | 'searchable'
-      ? readonly (Field | FormerName<D> | IfWidened<ItemOf<D[K]>>)[] | undefined
-      : K extends 'formerly' | 'clearTags'
+      ? readonly (Field | IfWidened<ItemOf<D[K]>>)[] | undefined
+      : K extends 'clearTags'
         ? PersonalFact[K]
-        : 'A fact is declared with subject, except, searchable, clearTags and formerly.'
+        : 'A fact is declared with subject, except, searchable and clearTags.'
 } & { readonly subject: unknown }
-
-type FormerName<D> = D extends { readonly formerly: infer Names }
-  ? Extract<Names[keyof Names], string> | ItemOf<Names[keyof Names]>
-  : never
 
 type SubjectPath<Field extends string> =
   | 'entity'

@@ -8,14 +8,38 @@ import type { OpenProgress } from './progress.js'
 import type { Schemas } from './schemas.js'
 import type { BucketOptions, BucketStats } from './uploads.js'
 
+/** Converts the payloads of old events to the shape that your program expects. To rename a field, use {@link Formerly}. */
+export interface Upcast {
+  /**
+   * The top-level fields that `apply` adds or changes: a list for each fact, one list for all facts, or `'all'`.
+   *
+   * A filter sees only what is stored, so one on such a field is rejected. If `apply` writes a field that is not
+   * listed, reading that payload throws `ERR_UPCAST`.
+   */
+  readonly writes:
+    | 'all'
+    | readonly string[]
+    | { readonly [fact: string]: 'all' | readonly string[] }
+  /**
+   * Receives the event, whose fields `formerly` has already renamed, and returns the new payload, or `undefined` to
+   * keep it.
+   *
+   * It is called when a payload is first accessed. Reads, folds and subscriptions see its result. Exports, `bytes()`,
+   * `text()` and `json()` see the stored payload.
+   */
+  readonly apply: (event: RecordedEvent) => unknown
+}
+
 /**
- * Converts the payload of an old event to the shape that your program expects. It receives the event with its stored
- * payload, and returns the new payload, or `undefined` to keep the stored one.
+ * The former names of renamed top-level fields, for each fact, as in `{ registered: { email: 'mail' } }`. After several
+ * renames, list the names from the newest to the oldest.
  *
- * It is called when a payload is first accessed. Reads, folds and subscriptions see its result. Filters, exports,
- * `bytes()`, `text()` and `json()` see the stored payload.
+ * Payloads are read with the current name. Filters, conditions, indexes, timers, redactions and the declarations of
+ * personal data take that name too, and reach the events that were stored with a former one.
  */
-export type Upcast = (event: RecordedEvent) => unknown
+export interface Formerly {
+  readonly [fact: string]: { readonly [field: string]: string | readonly string[] | undefined }
+}
 
 /**
  * The options of {@link Store.memory}.
@@ -27,6 +51,8 @@ export interface MemoryOptions<P = never> {
   readonly maxPayloadBytes?: number | undefined
   /** The maximum size of one log file (*segment*), from 1 MiB to one byte less than 4 GiB. Default: 256 MiB. */
   readonly segmentMaxBytes?: number | undefined
+  /** The former names of renamed fields, such as `{ registered: { email: 'mail' } }`. */
+  readonly formerly?: Formerly | undefined
   /** Converts old payloads to the shapes that your program expects, when they are read. */
   readonly upcast?: Upcast | undefined
   /**
@@ -201,7 +227,10 @@ export interface Connection {
  * @typeParam P The type of `encryption.personal`, as in `ConnectOptions<typeof personal>`.
  */
 export interface ConnectOptions<P = never>
-  extends Pick<MemoryOptions<P>, 'upcast' | 'schemas' | 'onMissingField' | 'encryption'> {
+  extends Pick<
+    MemoryOptions<P>,
+    'formerly' | 'upcast' | 'schemas' | 'onMissingField' | 'encryption'
+  > {
   /**
    * The access token. A server needs one, unless it accepts your client certificate or has the option `anonymous`.
    *

@@ -57,7 +57,7 @@ fn removal_of(store: &Store, redaction: Option<NativeRedaction>) -> Removal {
         return Removal::Delete;
     };
     let tags = if all_tags { vec![Field::AllTags] } else { store.tag_fields(&tags) };
-    Removal::Redact(members.into_iter().map(Field::Member).chain(tags).collect())
+    Removal::Redact(members.into_iter().map(Field::at).chain(tags).collect())
 }
 
 /// Describes a fold's state, so that the engine can decide which expired events it depends on.

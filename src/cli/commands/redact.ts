@@ -12,7 +12,7 @@ export const redact = command({
       type: 'string',
       multiple: true,
       value: 'NAME',
-      help: 'hide only this top-level field of the payload and the metadata',
+      help: "hide only this field of the payload and the metadata, such as 'name' or 'payment.card'",
     },
     'remove-tag': {
       type: 'string',

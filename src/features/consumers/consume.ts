@@ -22,6 +22,7 @@ import { refuseInvalidFilters } from '../../log/read/query.js'
 import { resolveStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
+import { withRenames } from './due.js'
 import { EventDelivery } from './handler/delivery.js'
 import { OwnedConsumer } from './handler/owned-consumer.js'
 import type { Handler } from './job.js'
@@ -41,7 +42,7 @@ export async function consume(
   rawOptions: unknown,
 ): Promise<Consumer> {
   const name = consumerName(rawName)
-  const named = followedFilters(match, 'filter')
+  const named = context.session.onStored(followedFilters(match, 'filter'), 'filter')
   const filters =
     context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const newestDelivery = new NewestDelivery(context)
@@ -49,7 +50,12 @@ export async function consume(
   const traced = tracedHandler(context.path, name, noting)
   const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
   const given = consumerOptions(rawOptions)
-  const options = { ...given, durability: context.durability.resolveForDelivery(given.durability) }
+  const due = withRenames(given.due, filters, context.session.upcast?.renames)
+  const options = {
+    ...given,
+    due,
+    durability: context.durability.resolveForDelivery(given.durability),
+  }
   const { session, info, ownConsumers, shutdown } = context
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)

@@ -1,19 +1,27 @@
 // The option `due`, which turns events into timers. This file validates the option, and computes an event's due time.
 // `run/timers.ts` runs the timers.
 
+import { isDeepStrictEqual } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { integer, readFields } from '../../base/validate/options.js'
+import { wellFormed } from '../../base/validate/text.js'
 import { NS_PER_MS, readTime } from '../../base/validate/time.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { checkStrings } from '../../log/read/filter.js'
 import { checkMemberPath, shownPath } from '../../log/read/member-path.js'
-import type { Due, RecordedEvent } from '../../types/index.js'
+import { admitsFact } from '../../log/read/patterns.js'
+import { formerNamesAt, type Renames } from '../../log/read/renames.js'
+import type { ConsumerInfo, RecordedEvent } from '../../types/index.js'
 
 export interface CheckedDue {
   /** The path of the field that holds the time, such as `['payload', 'endsAt']`. */
   readonly at: readonly string[]
   readonly afterMs: number
-  /** Earlier paths of that field. Absent if there are none, because this object is compared as JSON with stored ones. */
+  /** Earlier paths of that field, in all facts. Absent if there are none, because this object is compared as JSON with stored ones. */
   readonly formerly?: readonly (readonly string[])[]
+  /** The former names of the path's first field, by fact. Absent if there are none. */
+  readonly renamed?: readonly (readonly [fact: string, names: readonly string[]])[]
 }
 
 const YEAR_MS = 365.25 * 86_400_000
@@ -28,13 +36,25 @@ const PATHS = {
   aboutArrays: 'must lead to a single time, so it cannot have brackets or stars',
 }
 
+/** Holds `due.formerly` for an HTTP client, which has no store to give the option `formerly` to. */
+const FORMER_PATHS = Symbol('former paths')
+
+/** Converts a `due` that may have former paths to the option. */
+export function withFormerPaths(due: unknown): unknown {
+  if (!isRecord(due)) return due
+  const { formerly, ...rest } = due as { readonly formerly?: unknown }
+  return { ...rest, [FORMER_PATHS]: formerly }
+}
+
 export function checkDue(value: unknown): CheckedDue | undefined {
   if (value === undefined) return undefined
-  const {
-    at = 'occurredAt',
-    afterMs = 0,
-    formerly = [],
-  } = readFields(value, 'options.due', ['at', 'afterMs', 'formerly'])
+  if (Object(value).formerly !== undefined)
+    throw invalidArgument(
+      'options.due.formerly',
+      "is an option of the store: move it to formerly: { subscribed: { renewsAt: 'endsAt' } }. An existing consumer keeps the paths that it has",
+    )
+  const { at = 'occurredAt', afterMs = 0 } = readFields(value, 'options.due', ['at', 'afterMs'])
+  const formerly: unknown = Object(value)[FORMER_PATHS] ?? []
   const due = {
     at: checkMemberPath(at, 'options.due.at', PATHS),
     afterMs: integer(afterMs, 'options.due.afterMs', -CENTURY_MS, CENTURY_MS),
@@ -49,8 +69,45 @@ export function checkDue(value: unknown): CheckedDue | undefined {
   return { ...due, formerly: paths }
 }
 
+/** Adds the former names of the field, in the facts that a consumer's filters admit. */
+export function withRenames(
+  due: CheckedDue | undefined,
+  filters: readonly CheckedFilter[],
+  renames: Renames | undefined,
+): CheckedDue | undefined {
+  if (due === undefined) return undefined
+  const admits = (fact: string) => filters.some((filter) => admitsFact(filter, fact))
+  const renamed = formerNamesAt(due.at, renames, admits)
+  return renamed.length === 0 ? due : { ...due, renamed }
+}
+
+/** Adds the former paths and names of a stored consumer with the same field, unless `due` has its own. */
+export function withStoredNames(
+  due: CheckedDue | undefined,
+  stored: CheckedDue | undefined,
+): CheckedDue | undefined {
+  if (due === undefined || !isDeepStrictEqual(due.at, stored?.at)) return due
+  const { at, afterMs, formerly = stored?.formerly, renamed = stored?.renamed } = due
+  return { at, afterMs, ...(formerly && { formerly }), ...(renamed && { renamed }) }
+}
+
+/** Checks the former names that another process has sent. */
+export const checkRenamed = (renamed: CheckedDue['renamed']): Pick<CheckedDue, 'renamed'> =>
+  renamed === undefined
+    ? {}
+    : {
+        renamed: renamed.map(([fact, names]) => [
+          wellFormed(fact, 'due'),
+          checkStrings(names, 'due'),
+        ]),
+      }
+
 /** Converts the option back to the form in which `consumers.get()` reports it. */
-export const shownDue = ({ at, afterMs, formerly }: CheckedDue): Due => ({
+export const shownDue = ({
+  at,
+  afterMs,
+  formerly,
+}: CheckedDue): NonNullable<ConsumerInfo['due']> => ({
   at: shownPath(at),
   afterMs,
   ...(formerly && { formerly: formerly.map(shownPath) }),
@@ -58,11 +115,14 @@ export const shownDue = ({ at, afterMs, formerly }: CheckedDue): Due => ({
 
 /** Returns the path under which an event has its time, and the value there, which is undefined if it has none. */
 export function dueFieldOf(
-  { at, formerly }: CheckedDue,
+  { at, formerly = [], renamed }: CheckedDue,
   event: RecordedEvent,
 ): { readonly at: readonly string[]; readonly value: unknown } {
   const value = valueAt(at, event)
-  const former = value === undefined && formerly?.find((path) => valueAt(path, event) !== undefined)
+  if (value !== undefined) return { at, value }
+  const names = renamed?.find(([fact]) => fact === event.fact)?.[1] ?? []
+  const paths = [...names.map((name) => at.with(1, name)), ...formerly]
+  const former = paths.find((path) => valueAt(path, event) !== undefined)
   return former ? { at: former, value: valueAt(former, event) } : { at, value }
 }
 
@@ -110,7 +170,7 @@ function valueAt([field, ...members]: readonly string[], event: RecordedEvent): 
 function timeOf(value: unknown): number | string {
   const wanted = 'an ISO 8601 time or milliseconds since 1970'
   if (value === undefined)
-    return 'is missing. If the field was renamed, list its former path in due.formerly'
+    return 'is missing. If the field was renamed, give its former name in the option formerly of the store'
   if (typeof value === 'string') {
     const time = readTime(value)
     if (typeof time !== 'string') return Number((time.ns + NS_PER_MS - 1n) / NS_PER_MS)

@@ -43,7 +43,7 @@ import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, refuseLosses, withLostStates } from './lost-states.js'
-import { warnOfMissedMembers } from './missed-members.js'
+import { checkMembers, storedMembers } from './members.js'
 import { checkRedaction, withoutSearches } from './personal.js'
 import { lossesOfUndeletion } from './undeletion-losses.js'
 
@@ -72,11 +72,8 @@ export async function redactEvents(
     'members',
     'tags',
   ])
-  const names = members === undefined ? [] : [...checkStrings(members, 'options.members')]
-  if (members !== undefined && names.length === 0) {
-    throw invalidArgument('options.members', 'is empty: leave it out to redact everything')
-  }
-  const parts = { members: names.sort(), ...(tags !== undefined && { tags: tagsOf(tags) }) }
+  const names = members === undefined ? [] : checkMembers(members)
+  const parts = { members: names, ...(tags !== undefined && { tags: tagsOf(tags) }) }
   return tracedUnlessDry(context, 'redact', fields, () => hide(context, subject, fields, parts))
 }
 
@@ -122,10 +119,11 @@ async function hide(
     )
   }
   const given =
-    entity === undefined ? matchFilters(subject, 'match') : [{ entity: [{ exact: entity }] }]
+    entity === undefined
+      ? session.onStored(matchFilters(subject, 'match'), 'match')
+      : [{ entity: [{ exact: entity }] }]
   const mixed: MixedField[] = []
   const filters = session.personal?.blind(given, 'match', mixed) ?? given
-  session.declarations?.onFilters?.(filters)
   const packing = queue.pack(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
@@ -150,13 +148,10 @@ async function hide(
     // An event that cannot be read must not prevent its removal.
     const only = await positionOfOnly(session, filters, { ...whole, signal }).catch(() => undefined)
     const window = only === undefined ? whole : { from: only, asOf: only }
+    const members =
+      parts.members && (await storedMembers(session, filters, parts.members, { ...window, signal }))
     if (session.personal !== undefined)
-      await checkRedaction(session, filters, parts, { ...window, signal })
-    // An event that cannot be read must not prevent its redaction.
-    if (parts.members?.length)
-      await warnOfMissedMembers(session, filters, parts.members, { ...window, signal }).catch(
-        () => {},
-      )
+      await checkRedaction(session, filters, { ...parts, members }, { ...window, signal })
     const selected = entity === undefined ? (resolved ?? (await resolve(asOf))) : filters
     const spec =
       entity === undefined
@@ -168,6 +163,7 @@ async function hide(
       selection: { filters: selected, window },
       partial,
       ...parts,
+      members,
       append: dryRun ? null : append,
       id,
     }

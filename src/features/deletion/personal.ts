@@ -13,6 +13,7 @@ import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 import type { RecordedEvent } from '../../types/index.js'
 import type { Removal } from './calls.js'
+import { fieldsOf } from './members.js'
 
 /**
  * Replaces searches of the blind index with the ids of the events that they find. If the writer ran the searches, it
@@ -43,11 +44,12 @@ export async function withoutSearches(
 export async function checkRedaction(
   session: Session,
   filters: readonly CheckedFilter[],
-  { members, tags }: Pick<Removal, 'members' | 'tags'>,
+  { members: paths, tags }: Pick<Removal, 'members' | 'tags'>,
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
   const { personal } = session
-  if (personal === undefined || members === null || members.includes(ENVELOPE_MEMBER)) return
+  if (personal === undefined || paths === null || paths.includes(ENVELOPE_MEMBER)) return
+  const members = fieldsOf(paths)
   if (members.length === 0 && tags !== true && !tags?.some(isIndexTag)) return
   const isLost = (tag: string) => isIndexTag(tag) && (tags === true || tags?.includes(tag))
   for await (const event of new LogQuery(session, filters, window, true)) {
@@ -72,7 +74,9 @@ export async function checkRedaction(
         'Erase their subjects, or redact the whole payload.',
       )
     const has = (name: string) => isRecord(event.payload) && Object.hasOwn(event.payload, name)
-    const hidden = lacksKeys ? undefined : unseen.find(has)
+    const hidden = lacksKeys
+      ? undefined
+      : [...unseen, ...paths.filter((path) => path.includes('.'))].find(has)
     if (hidden === undefined) continue
     const problem = `has '${hidden}', which is encrypted in the event at position ${position}, and would stay: erase its subject, redact the whole payload, or match only older events`
     throw invalidArgument('options.members', problem)

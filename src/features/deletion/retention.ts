@@ -78,14 +78,9 @@ export function retentionOf(context: StoreContext): Retention {
   }
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
-    const match = session.personal?.forWriter(
-      named.match,
-      'rule.match',
-      'a retention rule',
-      'waits',
-    )
-    session.declarations?.onFilters?.(match ?? named.match)
-    const checked = match === undefined ? named : { ...named, match }
+    const stored = session.onStored(named.match, 'rule.match')
+    const match = session.personal?.forWriter(stored, 'rule.match', 'a retention rule', 'waits')
+    const checked = { ...named, match: match ?? stored }
     // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])

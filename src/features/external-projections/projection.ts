@@ -53,13 +53,14 @@ export async function projectInto(
 ): Promise<SqlProjection> {
   const named = definitionOf(options)
   const { session, info, shutdown } = context
+  const stored = session.onStored(named.filters, 'options.match')
   const filters = session.personal?.forWriter(
-    named.filters,
+    stored,
     'options.match',
     'a projection into SQL',
     'waits',
   )
-  const definition = filters === undefined ? named : { ...named, filters }
+  const definition = { ...named, filters: filters ?? stored }
   refuseInvalidFilters(session, definition.filters)
   if (shutdown.isClosing) throw closed()
   // Check permissions now. The lease would be refused too, but only after `reset` had emptied the tables.

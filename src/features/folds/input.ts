@@ -410,8 +410,8 @@ export function matchInputOf<E extends EventType>(
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  const filters = personal?.blind(input.filters, 'over', 'waits') ?? input.filters
-  context.session.declarations?.onFilters?.(filters)
+  const stored = context.session.onStored(input.filters, 'over')
+  const filters = personal?.blind(stored, 'over', 'waits') ?? stored
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =
       'cannot be false over a search for an encrypted value, because an erasure changes what matches: leave it out'

@@ -6,6 +6,7 @@ import { Packer } from '../../log/codec/packer.js'
 import { checkFacts } from '../../log/read/filter.js'
 import { writeStrings } from '../../log/read/filter-packer.js'
 import { checkMemberPath } from '../../log/read/member-path.js'
+import { formerNamesAt, type Renames } from '../../log/read/renames.js'
 import { CLOUD_EVENT_ID, CORRELATION_MEMBERS } from '../lineage/members.js'
 
 const NAME_MAX_BYTES = 256
@@ -21,6 +22,8 @@ export interface CheckedIndex {
   readonly name: string
   readonly on: readonly string[]
   readonly fact: readonly string[] | undefined
+  /** The former names of the path's first field, whose values are indexed too. */
+  readonly formerNames?: readonly string[]
 }
 
 export function indexName(value: unknown, argument: string): string {
@@ -39,6 +42,11 @@ export function checkIndex(value: unknown): CheckedIndex {
   }
 }
 
+export function withRenames(index: CheckedIndex, renames: Renames | undefined): CheckedIndex {
+  const renamed = formerNamesAt(index.on, renames, (fact) => index.fact?.includes(fact) ?? true)
+  return { ...index, formerNames: [...new Set(renamed.flatMap(([, names]) => names))].sort() }
+}
+
 /** Sorts the facts, so that their order does not change the definition. */
 function indexedFacts(value: unknown): readonly string[] {
   const facts = [...new Set(checkFacts(value, 'index.fact'))].sort()
@@ -47,7 +55,7 @@ function indexedFacts(value: unknown): readonly string[] {
   throw invalidArgument('index.fact', 'is empty: leave it out to index all events')
 }
 
-export function encodeIndex({ on, fact = [] }: CheckedIndex): Uint8Array {
+export function encodeIndex({ on, fact = [], formerNames = [] }: CheckedIndex): Uint8Array {
   const [field, member = ''] = on
   // `lineage()` queries every spelling of the correlation id, and the ids of CloudEvents, so one index covers them all.
   const isCorrelation =
@@ -57,5 +65,6 @@ export function encodeIndex({ on, fact = [] }: CheckedIndex): Uint8Array {
     : []
   const packer = new Packer()
   for (const texts of [on, fact, aliases]) writeStrings(packer, texts)
+  if (formerNames.length > 0) writeStrings(packer, formerNames)
   return new Uint8Array(packer.written())
 }

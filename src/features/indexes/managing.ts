@@ -7,6 +7,7 @@ import { parseJson, pause, wait, weakRef } from '../../base/platform.js'
 import { warn } from '../../base/warnings.js'
 import type { WriterContext } from '../../log/context.js'
 import { reportProgress } from '../../log/progress-call.js'
+import { checkStrings } from '../../log/read/filter.js'
 import { shownPath } from '../../log/read/member-path.js'
 import type { Session } from '../../log/read/session.js'
 import type { Call, Effect } from '../../log/writer.js'
@@ -33,10 +34,10 @@ const statusOf = async ({ addon }: Session): Promise<IndexStatus[]> =>
 
 export async function declareIndex(
   context: WriterContext,
-  given: CheckedIndex,
+  { formerNames = [], ...given }: CheckedIndex,
   effect: Effect,
 ): Promise<void> {
-  const index = checkIndex(given)
+  const index = { ...checkIndex(given), formerNames: checkStrings(formerNames, 'index') }
   const [name, value] = [PREFIX + index.name, encodeIndex(index)]
   await context.indexLock.run(async () => {
     const present = await context.state.get('node', name)

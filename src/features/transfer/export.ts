@@ -36,7 +36,8 @@ export async function exportEvents(
   const head = upTo ?? (await readHead(session))
   const window = { asOf: head, decrypt: false, ...(signal && { signal }) }
   // The query checks mixed fields itself.
-  const blinded = personal?.blind(filters, 'options.match', []) ?? filters
+  const stored = session.onStored(filters, 'options.match')
+  const blinded = personal?.blind(stored, 'options.match', []) ?? stored
   const query = new LogQuery(session, blinded, window, true)
   const refuseIncomplete = async (): Promise<void> => {
     if (partial || (await countMissed(session, blinded, { asOf: head })) === 0) return

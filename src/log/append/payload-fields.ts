@@ -65,12 +65,6 @@ const isOneEditApart = (one: string, other: string): boolean =>
   withoutDigits(one) !== withoutDigits(other) &&
   editDistance(one, other) === 1
 
-/** Whether two names differ only in case, separators or one typo. */
-export function isNearlySame(one: string, other: string): boolean {
-  const [first, second] = [lettersOf(one), lettersOf(other)]
-  return first === second || isOneEditApart(first, second)
-}
-
 /**
  * Checks a field name that the caller has listed, but that the payload lacks. Throws if the name is a path into an
  * encrypted field, or differs from such a field only in case or separators. A name that is one letter off may be an

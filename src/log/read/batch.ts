@@ -15,11 +15,12 @@ import {
   ROW,
   ROW_FLAG,
 } from '../../native/layouts.js'
-import type { Bytes, Checkpoint, Upcast } from '../../types/index.js'
+import type { Bytes, Checkpoint } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import { type DataKey, isEnvelopeType } from '../personal/codec/envelope.js'
+import type { Conversion } from './conversion.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
@@ -91,8 +92,8 @@ export interface BatchSource {
   event(position: number): Uint8Array
   /** Runs a step of a read whose events will use this source. */
   during?<T>(step: () => Promise<T>): Promise<T>
-  /** The store's `upcast` option. */
-  readonly upcast?: Upcast | undefined
+  /** The store's options `formerly` and `upcast`. */
+  readonly upcast?: Conversion | undefined
 }
 
 /** The number of previous links that are fetched together, which takes a fraction of a millisecond. */
@@ -160,7 +161,7 @@ export class EventBatch {
     return this.#wrapped
   }
 
-  get upcast(): Upcast | undefined {
+  get upcast(): Conversion | undefined {
     return this.#source.upcast
   }
 

@@ -4,7 +4,7 @@ import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { withinLimit } from '../../base/limits.js'
 import { isDateValue } from '../../base/validate/clock.js'
-import type { ExactNumber, JsonMatch, Scalar } from '../../types/index.js'
+import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 
@@ -14,6 +14,15 @@ const MAX_DEPTH = 100
 /** The operators of MongoDB and its imitators. Other names with a dollar sign, such as `$correlationId`, are real. */
 const OPERATOR =
   /^\\*\$(?:eq|ne|neq|gt|gte|lt|lte|in|nin|notIn|between|not|and|or|nor|exists|regex|like|ilike|startsWith|endsWith|contains|includes|all|elemMatch|size|mod|expr|where)$/
+
+/** The condition that a top-level member is absent. Only the alternatives for former names have it. */
+export const ABSENT: JsonMatch = Object.freeze({})
+
+const isAbsent = (wanted: unknown): boolean => isRecord(wanted) && Object.keys(wanted).length === 0
+
+/** Whether a filter was derived from another one, for the former name of a field. */
+export const isOfFormerName = ({ payload }: Filter): boolean =>
+  payload !== undefined && Object.values(payload).some(isAbsent)
 
 /** Checks a match as a program writes it, and removes the escapes from its names. */
 export const checkJsonMatch = (value: unknown, argument: string): JsonMatch =>
@@ -101,6 +110,7 @@ function checkWanted(
       ),
     )
   }
+  if (!isWritten && depth === 1 && isAbsent(wanted)) return ABSENT
   if (isRecord(wanted) && !isRawJson(wanted))
     return checkMembers(wanted, argument, depth + 1, isWritten)
   const scalar = checkScalar(wanted, argument, isWritten)

@@ -144,11 +144,10 @@ export class LogQuery<E extends EventType = EventType>
     const { personal } = this.#session
     // Internal filters were translated when they were saved or their reader started, but a field may have been renamed
     // since.
-    const filters = this.#needsBlinding
-      ? (personal?.blind(this.#filters, 'filter', mixed) ?? this.#filters)
-      : (personal?.withOtherNames(this.#filters, 'filter') ?? this.#filters)
-    this.#session.declarations?.onFilters?.(filters)
-    return filters
+    if (!this.#needsBlinding)
+      return personal?.withOtherNames(this.#filters, 'filter') ?? this.#filters
+    const stored = this.#session.onStored(this.#filters, 'filter')
+    return personal?.blind(stored, 'filter', mixed) ?? stored
   }
 
   /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */

@@ -4,12 +4,14 @@ import { closed, fromNative, hasCode } from '../../base/errors.js'
 import { clearInterval, platform, setInterval, type Weak, weakRef } from '../../base/platform.js'
 import { lendSlab, type NativeSource, type NativeStore } from '../../native/binding.js'
 import type { Engine } from '../../native/engine.js'
-import type { Checkpoint, Upcast } from '../../types/index.js'
+import type { Checkpoint } from '../../types/index.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import type { DataKeys } from '../personal/codec/envelope.js'
 import type { KnownDeclarations } from '../personal/read/known-declarations.js'
 import type { PersonalData } from '../personal/read/personal-data.js'
 import type { BatchSource } from './batch.js'
+import type { CheckedFilter } from './checked-filter.js'
+import type { Conversion } from './conversion.js'
 import { Health } from './health.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
@@ -54,7 +56,7 @@ export class Session {
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #selfContainedSource: BatchSource | undefined
-  readonly upcast: Upcast | undefined
+  readonly upcast: Conversion | undefined
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
   #closed = false
@@ -71,9 +73,9 @@ export class Session {
   #reads = 0
 
   /** A remote engine must be passed together with its own `wakeUps`. */
-  constructor(native: NativeStore, upcast?: Upcast, path?: string)
-  constructor(native: Engine, upcast: Upcast | undefined, path: undefined, wakeUps: WakeUps)
-  constructor(native: Engine, upcast?: Upcast, path?: string, wakeUps?: WakeUps) {
+  constructor(native: NativeStore, upcast?: Conversion, path?: string)
+  constructor(native: Engine, upcast: Conversion | undefined, path: undefined, wakeUps: WakeUps)
+  constructor(native: Engine, upcast?: Conversion, path?: string, wakeUps?: WakeUps) {
     this.path = path
     this.#native = native
     this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
@@ -114,6 +116,11 @@ export class Session {
     return this.declarations?.personal
   }
 
+  /** Translates a program's filters to filters on the stored payloads. Every call that takes filters begins with this. */
+  onStored(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
+    return this.declarations?.onStored(filters, argument) ?? filters
+  }
+
   /** Whether the engine is reached over RPC. */
   get isRemote(): boolean {
     return this.#addon === undefined
@@ -123,7 +130,7 @@ export class Session {
     return this.#closed
   }
 
-  /** Whether payloads go through the option `upcast`. */
+  /** Whether payloads go through the option `formerly` or `upcast`. */
   get hasUpcast(): boolean {
     return this.upcast !== undefined
   }

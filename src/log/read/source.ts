@@ -2,20 +2,21 @@
 
 import { fromNative, previousLinkLost } from '../../base/errors.js'
 import type { NativeSource } from '../../native/binding.js'
-import type { Bytes, Upcast } from '../../types/index.js'
+import type { Bytes } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
+import type { Conversion } from './conversion.js'
 import { TextCache } from './texts.js'
 
 /** The source that a store's events share. It lives, and keeps files open, as long as any of those events. */
 export class SharedSource implements BatchSource {
   readonly texts = new TextCache()
-  readonly upcast: Upcast | undefined
+  readonly upcast: Conversion | undefined
   readonly #native: NativeSource
   #isRetired = false
   /** The number of read steps in progress. */
   #steps = 0
 
-  constructor(native: NativeSource, upcast: Upcast | undefined) {
+  constructor(native: NativeSource, upcast: Conversion | undefined) {
     this.upcast = upcast
     this.#native = native
   }
@@ -69,7 +70,7 @@ export class SharedSource implements BatchSource {
 }
 
 /** Returns the source for self-contained batches. It holds no reference to the store. */
-export function selfContainedSource(upcast: Upcast | undefined): BatchSource {
+export function selfContainedSource(upcast: Conversion | undefined): BatchSource {
   return {
     upcast,
     texts: { get: neverAsked },

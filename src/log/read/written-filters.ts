@@ -9,7 +9,7 @@ import {
 } from '../../base/validate/no-pattern.js'
 import type { Pattern } from '../../types/index.js'
 import type { CheckedFilter } from './checked-filter.js'
-import { writtenMatch } from './json-match.js'
+import { isOfFormerName, writtenMatch } from './json-match.js'
 
 export const storedEntity = (pattern: Pattern): Pattern =>
   typeof pattern === 'object' && 'prefix' in pattern ? `${pattern.prefix}*` : pattern
@@ -24,10 +24,10 @@ export const withStoredPrefixes = (filter: CheckedFilter): CheckedFilter => ({
   ...(filter.scope && { scope: filter.scope.map(storedScope) }),
 })
 
-/** Returns the same array if both spellings are the same. */
+/** Returns the same array if both spellings are the same. The alternatives for former names are left out. */
 export function writtenFilters(filters: readonly CheckedFilter[]): readonly CheckedFilter[] {
-  const written = filters.map(writtenFilter)
-  return written.every((one, nth) => one === filters[nth]) ? filters : Object.freeze(written)
+  const written = filters.filter((one) => !isOfFormerName(one)).map(writtenFilter)
+  return filters.every((one, nth) => one === written[nth]) ? filters : Object.freeze(written)
 }
 
 function writtenFilter(filter: CheckedFilter): CheckedFilter {

@@ -136,7 +136,6 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         this.#stopWaiting()
       },
     )
-    session.declarations?.onFilters?.(filters)
     const start = isThenable(given) ? session.native.newest() : given
     this.#starting = isThenable(given) ? given : undefined
     this.#first = typeof start === 'object' ? start : undefined

@@ -48,7 +48,7 @@ export function subscribe<E extends EventType>(
   options: unknown,
   idleEvents = IDLE_EVENTS,
 ): Subscription<E> {
-  const given = followedFilters(match, 'filter')
+  const given = session.onStored(followedFilters(match, 'filter'), 'filter')
   const filters = session.personal?.blind(given, 'filter', 'waits') ?? given
   const { start, partial, signal } = subscribeOptions(options)
   session.refuseIfClosed()

@@ -112,7 +112,10 @@ export const DELETION_ROUTES: readonly Route[] = [
     '/redactions',
     'Hides payload and metadata of events, or some members or tags',
     {
-      'members?': about(NAMES, 'Top-level members of payload and metadata.'),
+      'members?': about(
+        NAMES,
+        "Members of payload and metadata, by name or by a path such as 'payment.card'.",
+      ),
       'tags?': about({ anyOf: [NAMES, { const: true }] }, 'These tags, or all.'),
     },
   ),

@@ -1,7 +1,9 @@
 // Pull consumers over HTTP: workers lease events, append their effects, and settle.
+
 import { hasCode } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
+import { withFormerPaths } from '../../features/consumers/due.js'
 import { EventDelivery } from '../../features/consumers/handler/delivery.js'
 import { type LeasedEvents, passOnEvents } from '../../features/consumers/pull/leased-events.js'
 import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
@@ -25,8 +27,9 @@ const BODY = { limit: LISTS_BODY_BYTES, allowsNull: true }
 
 export async function createConsumer(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
-  const { match, ...options } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
+  const { match, due, ...rest } = await readObject(exchange, ['match', ...PULL_OPTIONS], BODY)
   const name = parameters.get('name') as string
+  const options = { ...rest, due: withFormerPaths(due) }
   await store.consumers.create(name, matchOf(match) as Filter, options as PullOptions)
   sendInfo(exchange, 200, await consumerOf(call))
 }

@@ -37,6 +37,8 @@ pub(crate) const NEXT_STATE: u64 = 128;
 pub(crate) const COMPRESSED: u64 = 256;
 /// Feature: segments may be cold.
 pub(crate) const COLD: u64 = 512;
+/// Feature: redactions may name members by their paths.
+pub(crate) const REDACTED_PATHS: u64 = 1024;
 /// Features that a version must know to read the store.
 const KNOWN: u64 = TOMBSTONE
     | EXPIRY
@@ -47,7 +49,8 @@ const KNOWN: u64 = TOMBSTONE
     | REDACTED_TAGS
     | NEXT_STATE
     | COMPRESSED
-    | COLD;
+    | COLD
+    | REDACTED_PATHS;
 /// The maximum number of segments in a manifest, which no real store reaches.
 pub(crate) const SEGMENTS_MAX: u64 = 1 << 24;
 /// Compatible feature: the store has a state log.

@@ -3,7 +3,7 @@
 //! the years, and a filter can itself contain personal data.
 
 use crate::codec::{Reader, put_bytes32, put_varint};
-use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
+use crate::format::manifest::{EXPIRY, REDACTED_PATHS, REDACTED_TAGS, TOMBSTONE};
 use crate::positions::Positions;
 
 /// Kinds of tombstones. Adding 1 to the kind of a deletion or redaction gives the kind that undoes it.
@@ -12,7 +12,7 @@ const UNDELETE: u8 = DELETE + 1;
 const REDACT: u8 = 3;
 const UNREDACT: u8 = REDACT + 1;
 const EXPIRE: u8 = 5;
-/// A redaction that includes tags. Other redactions use `REDACT`.
+/// A redaction that includes tags or paths. Other redactions use `REDACT`.
 const REDACT_FIELDS: u8 = 6;
 const UNREDACT_FIELDS: u8 = REDACT_FIELDS + 1;
 
@@ -20,6 +20,7 @@ const UNREDACT_FIELDS: u8 = REDACT_FIELDS + 1;
 const MEMBER: u8 = 0;
 const TAG: u8 = 1;
 const ALL_TAGS: u8 = 2;
+const PATH: u8 = 3;
 
 /// A part of an event that a redaction removes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,11 +31,18 @@ pub enum Field {
     Tag([u64; 2]),
     /// Every tag.
     AllTags,
+    /// Members of payload and metadata at any depth, whose names give this text when they are joined by dots.
+    Path(String),
 }
 
 impl Field {
+    /// The member with this name, or the members at this path if it has a dot.
+    pub fn at(path: String) -> Self {
+        if path.contains('.') { Self::Path(path) } else { Self::Member(path) }
+    }
+
     pub(crate) fn is_tag(&self) -> bool {
-        !matches!(self, Self::Member(_))
+        matches!(self, Self::Tag(_) | Self::AllTags)
     }
 
     fn put(&self, out: &mut Vec<u8>, with_kind: bool) {
@@ -48,6 +56,10 @@ impl Field {
                 out.extend(hash.iter().flat_map(|half| half.to_le_bytes()));
             }
             Self::AllTags => out.push(ALL_TAGS),
+            Self::Path(path) => {
+                out.push(PATH);
+                put_bytes32(out, path.as_bytes());
+            }
         }
     }
 
@@ -57,6 +69,7 @@ impl Field {
             MEMBER => text(reader).map(Self::Member),
             TAG => Some(Self::Tag([reader.u64()?, reader.u64()?])),
             ALL_TAGS => Some(Self::AllTags),
+            PATH => text(reader).map(Self::Path),
             _ => None,
         }
     }
@@ -87,13 +100,22 @@ impl Removal {
         matches!(self, Self::Redact(fields) if fields.iter().any(Field::is_tag))
     }
 
+    pub(crate) fn redacts_paths(&self) -> bool {
+        matches!(self, Self::Redact(fields) if fields.iter().any(|one| matches!(one, Field::Path(_))))
+    }
+
+    /// Whether its fields are stored with their kinds.
+    fn has_kinds(&self) -> bool {
+        self.redacts_tags() || self.redacts_paths()
+    }
+
     /// The manifest features that a reader needs in order to apply this removal.
     pub(crate) fn features(&self) -> u64 {
-        match self {
-            Self::Expire(_) => TOMBSTONE | EXPIRY,
-            _ if self.redacts_tags() => TOMBSTONE | REDACTED_TAGS,
-            _ => TOMBSTONE,
-        }
+        let when = |applies, feature| if applies { feature } else { 0 };
+        TOMBSTONE
+            | when(matches!(self, Self::Expire(_)), EXPIRY)
+            | when(self.redacts_tags(), REDACTED_TAGS)
+            | when(self.redacts_paths(), REDACTED_PATHS)
     }
 }
 
@@ -124,7 +146,7 @@ impl Tombstone {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let kind = match self.removal {
             Removal::Delete => DELETE,
-            Removal::Redact(_) if self.removal.redacts_tags() => REDACT_FIELDS,
+            Removal::Redact(_) if self.removal.has_kinds() => REDACT_FIELDS,
             Removal::Redact(_) => REDACT,
             Removal::Expire(_) => EXPIRE,
         };
@@ -154,12 +176,12 @@ impl Tombstone {
         let (id, events, entities) = (reader.array()?, reader.varint()?, reader.varint()?);
         let positions = Positions::read(&mut reader, end)?;
         let emptied = Positions::read(&mut reader, end)?;
-        let has_tags = matches!(kind, REDACT_FIELDS | UNREDACT_FIELDS);
+        let has_kinds = matches!(kind, REDACT_FIELDS | UNREDACT_FIELDS);
         let removal = match kind {
             DELETE | UNDELETE => Removal::Delete,
             REDACT | UNREDACT | REDACT_FIELDS | UNREDACT_FIELDS => {
                 let count = reader.varint()?;
-                let fields = (0..count).map(|_| Field::read(&mut reader, has_tags));
+                let fields = (0..count).map(|_| Field::read(&mut reader, has_kinds));
                 Removal::Redact(fields.collect::<Option<_>>()?)
             }
             EXPIRE => Removal::Expire(text(&mut reader)?),
@@ -167,7 +189,7 @@ impl Tombstone {
         };
         let is_undone = matches!(kind, UNDELETE | UNREDACT | UNREDACT_FIELDS);
         let whole = Self { removal, is_undone, id, events, entities, positions, emptied };
-        (reader.remaining() == 0 && whole.removal.redacts_tags() == has_tags).then_some(whole)
+        (reader.remaining() == 0 && whole.removal.has_kinds() == has_kinds).then_some(whole)
     }
 }
 
@@ -193,6 +215,7 @@ mod tests {
             Removal::Redact(vec![]),
             Removal::Redact(members),
             Removal::Redact(tags),
+            Removal::Redact(vec![Field::at("a".to_owned()), Field::at("a.b".to_owned())]),
         ]
         .into_iter()
         .flat_map(|removal| [false, true].map(|is_undone| block(removal.clone(), is_undone)))

@@ -19,6 +19,9 @@ use crate::limits::{FILTER_MAX_DEPTH, FILTER_MAX_ITEMS};
 /// of the given list, or match the given object recursively. A stored array matches an object if a single item
 /// matches all its members. Equality is that of JavaScript's `===` after `JSON.parse`.
 ///
+/// A member whose condition is `{}` must be absent instead. A renamed member is matched by its former name only
+/// where the newer one is absent.
+///
 /// An *exact* number is compared in all its digits instead of as a double. It is written inside a list, as
 /// `{"rawJSON":"123"}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +52,8 @@ impl JsonMatch {
             Some(Token::Object) => Members::parse(&mut scanner, field, 1)?,
             _ => None,
         };
-        let members = parsed.filter(|_| scanner.is_at_end()).ok_or_else(|| {
+        let is_whole = |members: &Members| !members.0.is_empty() && scanner.is_at_end();
+        let members = parsed.filter(is_whole).ok_or_else(|| {
             Error::invalid(
                 Argument::FilterField(field),
                 "is not an object of members with values to match",
@@ -69,7 +73,7 @@ impl JsonMatch {
         let parent = parents.iter().try_fold(&self.0.members, |members, name| {
             match members.get(name)? {
                 MemberCondition::Members(below) => Some(below),
-                MemberCondition::OneOf(_) => None,
+                MemberCondition::OneOf(_) | MemberCondition::Absent => None,
             }
         })?;
         let MemberCondition::OneOf(scalars) = parent.get(last)? else { return None };
@@ -126,12 +130,13 @@ struct Members(Vec<(Box<[u8]>, MemberCondition)>);
 enum MemberCondition {
     OneOf(Scalars),
     Members(Members),
+    Absent,
 }
 
 impl Members {
     fn paths(&self) -> usize {
         let paths_of = |(_, wanted): &(_, MemberCondition)| match wanted {
-            MemberCondition::OneOf(_) => 1,
+            MemberCondition::OneOf(_) | MemberCondition::Absent => 1,
             MemberCondition::Members(below) => below.paths(),
         };
         self.0.iter().map(paths_of).sum()
@@ -153,7 +158,7 @@ impl Members {
             let Some(key) = scanner.key() else { return Ok(None) };
             let wanted = match scanner.begin() {
                 Some(Token::Object) => {
-                    Self::parse(scanner, field, depth + 1)?.map(MemberCondition::Members)
+                    Self::parse(scanner, field, depth + 1)?.map(MemberCondition::of_members)
                 }
                 Some(Token::Array) => Scalars::parse_list(scanner).map(MemberCondition::OneOf),
                 Some(scalar) => Scalars::new([(scalar, false)]).map(MemberCondition::OneOf),
@@ -168,12 +173,12 @@ impl Members {
         }
         members.sort_by(|(a, _), (b, _)| by_length(a, b));
         let has_each_once = members.is_sorted_by(|(a, _), (b, _)| a != b);
-        Ok((has_each_once && !members.is_empty()).then_some(Self(members)))
+        Ok(has_each_once.then_some(Self(members)))
     }
 
-    /// The member with the bytewise lowest key.
+    /// The member with the bytewise lowest key, among those that must be present.
     fn first(&self) -> Option<&(Box<[u8]>, MemberCondition)> {
-        self.0.iter().min_by_key(|(key, _)| key)
+        self.0.iter().filter(|(_, wanted)| !wanted.is_absent()).min_by_key(|(key, _)| key)
     }
 
     fn get(&self, name: &str) -> Option<&MemberCondition> {
@@ -185,6 +190,7 @@ impl Members {
         self.0.iter().find_map(|(_, wanted)| match wanted {
             MemberCondition::Members(members) => members.only_text(),
             MemberCondition::OneOf(scalars) => scalars.only_text(),
+            MemberCondition::Absent => None,
         })
     }
 
@@ -200,8 +206,8 @@ impl Members {
     /// Reads the rest of an object, and says whether it matches.
     fn matches_object(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
         let Self(members) = self;
-        let mut matching: SmallVec<[bool; 8]> = SmallVec::new();
-        matching.resize(members.len(), false);
+        let mut matching: SmallVec<[bool; 8]> =
+            members.iter().map(|(_, wanted)| wanted.is_absent()).collect();
         let mut is_first = true;
         while scanner.has_next(b'}', is_first)? {
             is_first = false;
@@ -220,16 +226,26 @@ impl Members {
 }
 
 impl MemberCondition {
+    fn of_members(members: Members) -> Self {
+        if members.0.is_empty() { Self::Absent } else { Self::Members(members) }
+    }
+
+    fn is_absent(&self) -> bool {
+        matches!(self, Self::Absent)
+    }
+
     fn len(&self) -> usize {
         match self {
             Self::OneOf(scalars) => scalars.len(),
             Self::Members(Members(members)) => members.len(),
+            Self::Absent => 0,
         }
     }
 
     fn matches_next(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
         match self {
             Self::Members(members) => members.matches_next(scanner),
+            Self::Absent => scanner.skip().map(|()| false),
             Self::OneOf(scalars) => match scanner.begin()? {
                 open @ (Token::Object | Token::Array) => scanner.finish(open).map(|()| false),
                 scalar => Some(scalars.contain(scalar)),
@@ -423,10 +439,20 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_object_wants_the_member_absent() {
+        let wanted = JsonMatch::parse(r#"{"new":{},"old":1}"#, FilterField::Payload).unwrap();
+        assert!(wanted.matches(br#"{"old":1}"#));
+        for stored in [r#"{"old":1,"new":null}"#, r#"{"new":{},"old":1}"#, r#"{"old":2}"#] {
+            assert!(!wanted.matches(stored.as_bytes()), "{stored}");
+        }
+        assert!(wanted.values_at(&["new".to_owned()]).is_none());
+    }
+
+    #[test]
     fn a_condition_without_members_or_nested_too_deep_is_refused() {
         let deep = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
         assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH), FilterField::Payload).is_ok());
-        for wanted in ["{}", "[]", "3", "", r#"{"a":{}}"#, r#"{"a":1,"a":1}"#, r#"{"a":[[]]}"#] {
+        for wanted in ["{}", "[]", "3", "", r#"{"a":1,"a":1}"#, r#"{"a":[[]]}"#] {
             assert!(JsonMatch::parse(wanted, FilterField::Payload).is_err(), "{wanted}");
         }
         assert!(JsonMatch::parse(&deep(FILTER_MAX_DEPTH + 1), FilterField::Payload).is_err());

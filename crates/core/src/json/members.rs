@@ -2,50 +2,148 @@
 
 use super::scanner::{Scanner, Token};
 
-/// Returns a JSON object without the named top-level members, leaving the text of the others
-/// unchanged. Returns `None` if the JSON has none of those members, or is not an object.
-pub(crate) fn without_members(json: &[u8], names: &[String]) -> Option<Vec<u8>> {
-    let mut scanner = Scanner::new(json);
-    let Token::Object = scanner.begin()? else { return None };
-    let mut out = vec![b'{'];
-    let (mut is_first, mut is_found) = (true, false);
-    while scanner.has_next(b'}', is_first)? {
-        is_first = false;
-        let start = json.len() - scanner.left();
-        let key = scanner.key()?.decoded();
-        let value = scanner.begin()?;
-        scanner.finish(value)?;
-        let member = json.get(start..json.len() - scanner.left())?;
-        if names.iter().any(|name| name.as_bytes() == &*key) {
-            is_found = true;
-            continue;
-        }
-        if out.len() > 1 {
-            out.push(b',');
-        }
-        out.extend_from_slice(member.trim_ascii());
+/// Bounds the recursion. A value below this level that a path leads into is replaced by `null` as a whole.
+const MAX_DEPTH: usize = 256;
+
+/// Returns a JSON object without some members, leaving the text of the others unchanged. Returns `None` if the JSON has
+/// none of those members, or is not an object.
+///
+/// `names` are top-level members. A path selects every member whose name and those of its parents give the path when
+/// they are joined by dots. It reaches all items of an array, or one by its index. A selected item becomes `null`, so
+/// that a second removal changes nothing.
+pub(crate) fn without_members(json: &[u8], names: &[&[u8]], paths: &[&[u8]]) -> Option<Vec<u8>> {
+    let mut copy = Pruning { json, scanner: Scanner::new(json), out: Vec::new(), is_found: false };
+    let Token::Object = copy.scanner.begin()? else { return None };
+    copy.object(names, paths, 0)?;
+    (copy.is_found && copy.scanner.is_at_end()).then_some(copy.out)
+}
+
+/// What remains of the paths that lead through this name.
+fn below<'p>(paths: &[&'p [u8]], name: &[u8]) -> Vec<&'p [u8]> {
+    paths.iter().filter_map(|path| path.strip_prefix(name)?.strip_prefix(b".")).collect()
+}
+
+/// Copies JSON without the selected members.
+struct Pruning<'a> {
+    json: &'a [u8],
+    scanner: Scanner<'a>,
+    out: Vec<u8>,
+    is_found: bool,
+}
+
+impl<'a> Pruning<'a> {
+    fn offset(&self) -> usize {
+        self.json.len() - self.scanner.left()
     }
-    out.push(b'}');
-    (is_found && scanner.is_at_end()).then_some(out)
+
+    fn text_from(&self, start: usize) -> Option<&'a [u8]> {
+        self.json.get(start..self.offset())
+    }
+
+    /// Copies the rest of an object that has begun.
+    fn object(&mut self, names: &[&[u8]], paths: &[&[u8]], depth: usize) -> Option<()> {
+        self.out.push(b'{');
+        let (opened, mut is_first) = (self.out.len(), true);
+        while self.scanner.has_next(b'}', std::mem::take(&mut is_first))? {
+            let start = self.offset();
+            let key = self.scanner.key()?.decoded();
+            if names.contains(&&*key) || paths.contains(&&*key) {
+                self.is_found = true;
+                self.scanner.skip()?;
+                continue;
+            }
+            if self.out.len() > opened {
+                self.out.push(b',');
+            }
+            self.out.extend_from_slice(self.text_from(start)?.trim_ascii_start());
+            self.value(&below(paths, &key), depth + 1)?;
+        }
+        self.out.push(b'}');
+        Some(())
+    }
+
+    /// Copies the rest of an array that has begun.
+    fn array(&mut self, paths: &[&[u8]], depth: usize) -> Option<()> {
+        self.out.push(b'[');
+        let mut count = 0_usize;
+        while self.scanner.has_next(b']', count == 0)? {
+            self.out.extend((count > 0).then_some(b','));
+            let index = count.to_string();
+            if paths.contains(&index.as_bytes()) {
+                let token = self.scanner.begin()?;
+                self.blank(token)?;
+            } else {
+                let mut inner = [paths, &below(paths, index.as_bytes())].concat();
+                inner.sort_unstable();
+                inner.dedup();
+                self.value(&inner, depth + 1)?;
+            }
+            count += 1;
+        }
+        self.out.push(b']');
+        Some(())
+    }
+
+    fn value(&mut self, paths: &[&[u8]], depth: usize) -> Option<()> {
+        let start = self.offset();
+        match self.scanner.begin()? {
+            open @ (Token::Object | Token::Array) if !paths.is_empty() => match open {
+                _ if depth > MAX_DEPTH => self.blank(open),
+                Token::Object => self.object(&[], paths, depth),
+                _ => self.array(paths, depth),
+            },
+            other => {
+                self.scanner.finish(other)?;
+                self.out.extend_from_slice(self.text_from(start)?);
+                Some(())
+            }
+        }
+    }
+
+    /// Writes `null` in place of a value that has begun.
+    fn blank(&mut self, token: Token<'a>) -> Option<()> {
+        self.is_found |= !matches!(token, Token::Null);
+        self.out.extend_from_slice(b"null");
+        self.scanner.finish(token)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn without(json: &str, names: &[&'static str], paths: &[&'static str]) -> Option<String> {
+        let bytes =
+            |texts: &[&'static str]| texts.iter().map(|one| one.as_bytes()).collect::<Vec<_>>();
+        let left = without_members(json.as_bytes(), &bytes(names), &bytes(paths))?;
+        assert_eq!(without_members(&left, &bytes(names), &bytes(paths)), None);
+        String::from_utf8(left).ok()
+    }
+
     #[test]
     fn members_go_and_the_rest_stays_as_it_stands() {
-        let without = |json: &str, names: &[&str]| {
-            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            without_members(json.as_bytes(), &names).map(|json| String::from_utf8(json).unwrap())
-        };
         let json = r#" { "a" : [1, {"b": 2}], "b": 1.50, "\u0062" : "x" , "c":{"b":0} } "#;
-        assert_eq!(without(json, &["b"]).unwrap(), r#"{"a" : [1, {"b": 2}],"c":{"b":0}}"#);
-        assert_eq!(without(json, &["a", "b", "c"]).unwrap(), "{}");
+        assert_eq!(without(json, &["b"], &[]).unwrap(), r#"{"a" : [1, {"b": 2}],"c":{"b":0}}"#);
+        assert_eq!(without(json, &["a", "b", "c"], &[]).unwrap(), "{}");
         for other in
             ["{}", r#"{"b":{"a":1}}"#, r#"[{"a":1}]"#, "1", "{", r#"{"a"}"#, r#"{"a":1} 1"#]
         {
-            assert_eq!(without(other, &["a"]), None, "{other}");
+            assert_eq!(without(other, &["a"], &[]), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_path_reaches_nested_members_and_a_name_does_not() {
+        let json = r#"{"a":[{"b":1,"c":1.50},[{"b":2}],3],"a.b":4,"d":{"a":{"b":5}}}"#;
+        let left = |names, paths| without(json, names, paths).unwrap();
+        assert_eq!(left(&[], &["a.b"]), r#"{"a":[{"c":1.50},[{}],3],"d":{"a":{"b":5}}}"#);
+        assert_eq!(left(&["a.b"], &["d.a"]), r#"{"a":[{"b":1,"c":1.50},[{"b":2}],3],"d":{}}"#);
+        assert_eq!(left(&["d", "a.b"], &["a.0.c", "a.2"]), r#"{"a":[{"b":1},[{"b":2}],null]}"#);
+    }
+
+    #[test]
+    fn deep_nesting_does_not_exhaust_the_stack() {
+        let json = format!(r#"{{"a":{}{{"b":7}}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        assert!(!without(&json, &[], &["a.b"]).unwrap().contains('7'));
     }
 }

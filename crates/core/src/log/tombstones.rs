@@ -13,7 +13,7 @@ use super::redactions::Redactions;
 use crate::error::{Damage, Error, Result};
 use crate::format::anchor::Anchors;
 use crate::format::frame::FrameHeader;
-use crate::format::manifest::{EXPIRY, REDACTED_TAGS, TOMBSTONE};
+use crate::format::manifest::{EXPIRY, REDACTED_PATHS, REDACTED_TAGS, TOMBSTONE};
 use crate::format::tombstone::{Field, Removal, Tombstone};
 use crate::index::Part;
 use crate::positions::Positions;
@@ -44,6 +44,8 @@ pub(crate) struct TombstoneSet {
     /// Events whose tags were ever redacted. The indexes list them under those tags until
     /// compaction, so a match must be confirmed against the record.
     pub(crate) untagged: Positions,
+    /// Whether any redaction has named a member by its path.
+    has_paths: bool,
     /// The frames that have a tombstone, oldest first.
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
@@ -127,6 +129,7 @@ impl TombstoneSet {
             }
             (Removal::Redact(fields), false) => {
                 self.redactions.add(fields, positions);
+                self.has_paths |= block.removal.redacts_paths();
                 if block.removal.redacts_tags() {
                     self.untagged.add(positions);
                 }
@@ -219,7 +222,8 @@ impl TombstoneSet {
     pub(crate) fn features(&self) -> u64 {
         let of = |frames: &[FrameAddress], feature| if frames.is_empty() { 0 } else { feature };
         let tags = if self.untagged.is_empty() { 0 } else { REDACTED_TAGS };
-        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY) | tags
+        let paths = if self.has_paths { REDACTED_PATHS } else { 0 };
+        of(&self.frames, TOMBSTONE) | of(&self.expiries, EXPIRY) | tags | paths
     }
 
     /// Updates the addresses of tombstone frames after a range of segments was rewritten into one,

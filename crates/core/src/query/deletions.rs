@@ -94,7 +94,7 @@ fn put_extent(out: &mut Vec<u8>, block: &Tombstone) {
         Removal::Redact(fields) => {
             for field in fields {
                 match field {
-                    Field::Member(name) => names.push(name),
+                    Field::Member(name) | Field::Path(name) => names.push(name),
                     Field::Tag(_) => tags = tags.saturating_add(1),
                     Field::AllTags => tags = u32::MAX,
                 }

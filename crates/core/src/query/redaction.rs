@@ -12,6 +12,9 @@ use crate::json::{is_json, without_members};
 use crate::log::View;
 use crate::segment::Segment;
 
+const PAYLOAD: &str = "payload.";
+const METADATA: &str = "metadata.";
+
 /// Builds an event's record without its redacted content, leaving the CRC unset. Returns `None` if no
 /// redaction applies.
 #[inline]
@@ -63,11 +66,10 @@ pub(crate) fn redaction_saves(
 
 /// Whether a record has any of these fields.
 pub(crate) fn has_fields(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result<bool> {
-    let members = members_in(fields);
-    let has = |json| !members.is_empty() && without_members(json, &members).is_some();
+    let has = |part, json| without_fields(part, json, fields).is_some();
     Ok(tags_left(segment, record, fields)?.len() < usize::from(record.tag_count)
-        || record.metadata_kind == MetadataKind::Json && has(record.metadata)
-        || is_json(&segment.string(record.content_type)?) && has(record.payload))
+        || record.metadata_kind == MetadataKind::Json && has(METADATA, record.metadata)
+        || is_json(&segment.string(record.content_type)?) && has(PAYLOAD, record.payload))
 }
 
 /// Whether a tag is among these fields.
@@ -88,12 +90,21 @@ fn tags_left(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result
     Ok(left)
 }
 
-fn members_in(fields: &[Field]) -> Vec<String> {
-    let name = |field: &Field| match field {
-        Field::Member(name) => Some(name.clone()),
-        Field::Tag(_) | Field::AllTags => None,
-    };
-    fields.iter().filter_map(name).collect()
+/// Returns one part of an event without the members among these fields, or `None` if it has none of them. A path may
+/// begin with the name of the part, as that of an index does.
+fn without_fields(part: &str, json: &[u8], fields: &[Field]) -> Option<Vec<u8>> {
+    let (mut names, mut paths) = (Vec::new(), Vec::new());
+    for field in fields {
+        match field {
+            Field::Member(name) => names.push(name.as_bytes()),
+            Field::Path(path) => {
+                paths.push(path.as_bytes());
+                paths.extend(path.strip_prefix(part).map(str::as_bytes));
+            }
+            Field::Tag(_) | Field::AllTags => {}
+        }
+    }
+    if names.is_empty() && paths.is_empty() { None } else { without_members(json, &names, &paths) }
 }
 
 /// Parses a record that [`redacted`] has made.
@@ -113,21 +124,21 @@ fn remove(
     let lists: Vec<&[Field]> = view.tombstones().redactions_of(position).collect();
     let is_whole = lists.iter().any(|fields| fields.is_empty());
     let fields = lists.concat();
-    let members = members_in(&fields);
     // JSON that has none of these members is left unchanged.
-    let rest = |json| without_members(json, &members).map_or(Cow::Borrowed(json), Cow::Owned);
+    let rest =
+        |part, json| without_fields(part, json, &fields).map_or(Cow::Borrowed(json), Cow::Owned);
     let tags = tags_left(segment, record, &fields)?;
     let (mut content_type, mut payload) = (record.content_type, Cow::Borrowed(record.payload));
     let (mut metadata_kind, mut metadata) = (record.metadata_kind, Cow::Borrowed(record.metadata));
     if is_whole {
         (content_type, payload) = (0, Cow::default());
         (metadata_kind, metadata) = (MetadataKind::None, Cow::default());
-    } else if !members.is_empty() {
+    } else if !fields.iter().all(Field::is_tag) {
         if is_json(&segment.string(content_type)?) {
-            payload = rest(record.payload);
+            payload = rest(PAYLOAD, record.payload);
         }
         if metadata_kind == MetadataKind::Json {
-            metadata = rest(record.metadata);
+            metadata = rest(METADATA, record.metadata);
         }
     }
     let mut out = Vec::new();

@@ -56,6 +56,7 @@ impl Store {
                                 hasher.update(&[1]).update(&hash.to_le_bytes())
                             }
                             Field::AllTags => hasher.update(&[2]),
+                            Field::Path(path) => hasher.update(&[3]).update(path.as_bytes()),
                         };
                     }
                 }

@@ -16,6 +16,7 @@ import { readHead } from '../../../log/read/single-events.js'
 import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
+import { withRenames } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
 import { waitFor, warnOfWait } from '../store-waits.js'
@@ -43,10 +44,9 @@ export async function createConsumer(
 ): Promise<void> {
   const { session, info, order, writer, ownConsumers, shutdown } = context
   const name = consumerName(rawName)
-  const named = followedFilters(match, 'filter')
+  const named = session.onStored(followedFilters(match, 'filter'), 'filter')
   const filters =
     context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
-  context.session.declarations?.onFilters?.(filters)
   const options = pullOptions(rawOptions)
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)
@@ -57,6 +57,7 @@ export async function createConsumer(
   const create = async (): Promise<void> => {
     await writer.call(CREATE_CONSUMER, {
       ...options,
+      due: withRenames(options.due, filters, session.upcast?.renames),
       pull: { ...options.pull, durability },
       name,
       filters,

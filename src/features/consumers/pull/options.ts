@@ -16,6 +16,7 @@ import { deliveryDurability } from '../../../log/bucket-durability.js'
 import { checkStoredFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { PullSettings } from '../../../types/index.js'
+import { checkRenamed, withFormerPaths } from '../due.js'
 import { shortened, textOf } from '../handler/failures.js'
 import {
   attemptsOf,
@@ -108,9 +109,10 @@ export function settingsOf(order: Order, { metadata, ...rest }: PullRecord): Pul
 }
 
 export function checkDefinition(given: PullDefinition): PullDefinition {
+  const { renamed, ...paths } = given.due ?? {}
   const { order, due, pull } = pullOptions({
     ...settingsOf(given.order, given.pull),
-    due: given.due,
+    due: given.due && withFormerPaths(paths),
   })
   const filters = checkStoredFilters(given.filters, 'filter')
   return {
@@ -118,7 +120,7 @@ export function checkDefinition(given: PullDefinition): PullDefinition {
     name: consumerName(given.name),
     filters,
     order,
-    due,
+    due: due && { ...due, ...checkRenamed(renamed) },
     pull,
     identity: checkWorker(given.identity),
   }
@@ -126,7 +128,7 @@ export function checkDefinition(given: PullDefinition): PullDefinition {
 
 /** See `WorkerIdentity.selection`. */
 export const selectionOf = ({ filters, order, due }: EventSelection): string =>
-  `${order}:${filtersIdOf(filters)}${due ? stringifyJson(due) : ''}`
+  `${order}:${filtersIdOf(filters)}${due ? stringifyJson([due.at, due.afterMs]) : ''}`
 
 function checkWorker(worker: WorkerIdentity | undefined): WorkerIdentity | undefined {
   if (worker === undefined) return undefined

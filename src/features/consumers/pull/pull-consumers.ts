@@ -19,6 +19,7 @@ import { unlessAborted } from '../../../base/loop/abort.js'
 import { Locks } from '../../../base/loop/locks.js'
 import { within } from '../../../base/loop/time.js'
 import { now, stringifyJson, wait } from '../../../base/platform.js'
+import { withStoredNames } from '../due.js'
 import { refuseWithoutFilter } from '../omissions.js'
 import type { RecordsUpdate } from '../ownership/owners.js'
 import type { OwnerReply } from '../ownership/protocol.js'
@@ -90,10 +91,12 @@ export class PullConsumerRegistry {
       throw await unknownConsumer(this.#contextOf().state, name)
     if (given.isFilterOmitted) refuseWithoutFilter(name, record)
     const pull = worker ? { ...given.pull, metadata: record?.pull?.metadata } : given.pull
-    const definition = { ...given, pull }
+    const definition = { ...given, pull, due: withStoredNames(given.due, record?.due) }
     const start = async () => (await this.#start(name, async () => definition)) !== undefined
     if (record?.pull === undefined) return start()
-    const isSame = selectionOf(record) === selectionOf(definition)
+    const isSame =
+      selectionOf(record) === selectionOf(definition) &&
+      stringifyJson(record.due ?? null) === stringifyJson(definition.due ?? null)
     if (isSame && stringifyJson(record.pull) === stringifyJson(pull)) return true
     if (worker) {
       if (!isSame && (await this.#isInUse(name, record, false)))

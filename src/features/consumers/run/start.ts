@@ -12,6 +12,7 @@ import { readHead, readVersionWith } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { SAVE_CONSUMER } from '../calls.js'
+import { withStoredNames } from '../due.js'
 import { CrashDetector } from '../handler/crashes.js'
 import type { DeliveryOwner } from '../handler/delivery.js'
 import type { Job } from '../job.js'
@@ -68,8 +69,9 @@ export async function prepare(
 ): Promise<PreparedRun> {
   const { context, name, filters, pull, options, owner } = job
   const { session, writer, time } = context
-  const { order, due, concurrency } = options
+  const { order, concurrency } = options
   const stored = job.startsAfresh ? await afresh(job) : await readRecord(context.state, name)
+  const due = withStoredNames(options.due, stored?.due)
   const start = stored?.after ?? startOfNew(name, job.start)
   await checkStart(context, start)
   const after = stored?.after ?? (await checkpointOf(context, start))

@@ -7,6 +7,7 @@ import { readFields } from '../../../base/validate/options.js'
 import { memberPath } from '../../codec/json.js'
 import { checkStrings } from '../../read/filter.js'
 import { checkMemberPath } from '../../read/member-path.js'
+import { checkFormerNames, type FormerNames, type Renames } from '../../read/renames.js'
 import { ENVELOPE_MEMBER } from '../codec/envelope.js'
 
 export interface DeclaredFact {
@@ -74,7 +75,27 @@ const SUBJECT_PATHS = {
   aboutArrays: 'must lead to a single subject, so it cannot have brackets or stars',
 }
 
-export function checkDeclarations(value: unknown, argument: string): Declarations {
+/** Checks a program's declarations, and adds the former names of the fields that they list. */
+export function checkOwnDeclarations(
+  value: unknown,
+  argument: string,
+  renames?: Renames,
+): Declarations {
+  for (const [fact, declared] of Object.entries(isRecord(value) ? value : {}))
+    if (Object(declared).formerly !== undefined)
+      throw invalidArgument(
+        memberPath(argument, [fact, 'formerly']),
+        `is an option of the store, which also renames the field on reading: move it to formerly: { ${describe(fact)}: { email: 'mail' } }`,
+      )
+  return checkDeclarations(value, argument, renames)
+}
+
+/** Checks declarations as they are stored, each with its former names, unless `renames` has those. */
+export function checkDeclarations(
+  value: unknown,
+  argument: string,
+  renames?: Renames,
+): Declarations {
   if (!isRecord(value)) {
     const example = "{ registered: { subject: 'entity' } }"
     throw invalidArgument(argument, `must be an object like ${example}, not ${describe(value)}`)
@@ -83,7 +104,7 @@ export function checkDeclarations(value: unknown, argument: string): Declaration
     Object.entries(value).map(([fact, declared]) => {
       const own = memberPath(argument, [fact])
       if (fact.endsWith('*')) throw invalidArgument(own, 'is a pattern: declare each fact by name')
-      return [fact, checkDeclaredFact(declared, own)]
+      return [fact, checkDeclaredFact(declared, own, renames?.get(fact))]
     }),
   )
 }
@@ -111,7 +132,7 @@ function checkNames(value: unknown, argument: string): readonly string[] {
   throw invalidArgument(argument, `must be an array of names, not ${describe(value)}`)
 }
 
-function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
+function checkDeclaredFact(value: unknown, argument: string, renamed?: FormerNames): DeclaredFact {
   const given = readFields(value, argument, [
     'subject',
     'except',
@@ -131,7 +152,7 @@ function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
     given.clearTags === undefined ? undefined : checkNames(given.clearTags, `${argument}.clearTags`)
   const declared = withFormerly(
     { subject, except, searchable, ...(clearTags && { clearTags }) },
-    given.formerly,
+    renamed ?? checkFormerNames(given.formerly ?? {}, `${argument}.formerly`),
     `${argument}.formerly`,
   )
   for (const field of searchableNames(declared)) {
@@ -148,29 +169,14 @@ function checkDeclaredFact(value: unknown, argument: string): DeclaredFact {
   return declared
 }
 
-function withFormerly(declared: DeclaredFact, given: unknown, argument: string): DeclaredFact {
-  if (given === undefined) return declared
-  if (!isRecord(given))
-    throw invalidArgument(
-      argument,
-      `must be an object like { email: 'mail' }, not ${describe(given)}`,
-    )
-  const taken = new Set(Object.keys(given))
-  const entries = Object.entries(given).flatMap(([field, value]) => {
-    if (value === undefined) return []
-    const own = memberPath(argument, [field])
-    if (!listedFields(declared).includes(field))
-      throw invalidArgument(
-        own,
-        "is not the subject's field, and not in except or searchable. Write the new name first, as in { email: 'mail' }. Other fields need only an upcast",
-      )
-    const names = declaredFields(typeof value === 'string' ? [value] : value, own)
-    const twice = names.find((name) => taken.has(name))
-    if (twice !== undefined)
-      throw invalidArgument(own, `has '${twice}', which formerly names twice`)
-    for (const name of names) taken.add(name)
-    return [[field, names] as const]
-  })
+function withFormerly(
+  declared: DeclaredFact,
+  renamed: FormerNames,
+  argument: string,
+): DeclaredFact {
+  const entries = [...renamed]
+    .filter(([field]) => listedFields(declared).includes(field))
+    .map(([field, names]) => [field, checkFieldNames(names, argument)] as const)
   return entries.length === 0 ? declared : { ...declared, formerly: Object.fromEntries(entries) }
 }
 

@@ -4,6 +4,8 @@
 import { closed, invalidArgument } from '../../../base/errors.js'
 import { now, wait } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
+import { type Conversion, refuseWrittenFields } from '../../read/conversion.js'
+import { withFormerNames } from '../../read/renames.js'
 import type { ClearData, StoredInClear } from './clear-data.js'
 import { DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations, type DeclaredFact, namesOf } from './declarations.js'
@@ -29,11 +31,8 @@ export class KnownDeclarations {
   revisionCode = 0
   /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
-  /**
-   * Called with the filters that are used. It is set if the store has an upcast, which may rename fields without
-   * declaring that in `formerly`.
-   */
-  onFilters: ((filters: readonly CheckedFilter[]) => void) | undefined
+  /** Set if the program reads other payloads than those that are stored. */
+  conversion: Conversion | undefined
   /**
    * The *contested* fields, by fact. This process would encrypt them, but another version of the declaration leaves
    * them clear, and the history does not list them as encrypted yet. A fact without such fields has no entry.
@@ -55,6 +54,16 @@ export class KnownDeclarations {
   /** When this process learnt of the check that is running. */
   #uncheckedSince = 0
   readonly #listeners = new Set<() => void>()
+
+  /** Translates a program's filters, which describe payloads as it reads them, to filters on the stored payloads. */
+  onStored(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
+    if (this.conversion === undefined) return filters
+    const { writes, renames } = this.conversion
+    if (writes !== undefined) refuseWrittenFields(filters, writes, argument)
+    return withFormerNames(filters, renames, argument, (fact, field) =>
+      Object.hasOwn(this.own.get(fact)?.formerly ?? {}, field),
+    )
+  }
 
   /** Only a store with keys has an `index`. */
   setOwn(own: Declarations, clear: readonly string[], index?: BlindIndex): void {

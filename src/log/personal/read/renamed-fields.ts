@@ -1,18 +1,15 @@
 // Extends a filter on a renamed field of personal data to the field's other names.
 
-import { invalidArgument } from '../../../base/errors.js'
 import { stringifyJson } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
 import { admitsFact } from '../../read/patterns.js'
+import { MAX_ALTERNATIVES, tooManyAlternatives } from '../../read/renames.js'
 
 export interface Rename {
   readonly fact: string
   /** All names that one field has had. */
   readonly names: readonly string[]
 }
-
-/** Each renamed field in a filter multiplies its alternatives. */
-const MAX_ALTERNATIVES = 256
 
 const keyOf = ({ fact: _, payload = {}, ...rest }: CheckedFilter): string =>
   stringifyJson([rest, Object.entries(payload).sort(([one], [other]) => (one < other ? -1 : 1))])
@@ -46,11 +43,7 @@ export function withOtherNames(
         present.add(key)
       }
     }
-    if (all.length > MAX_ALTERNATIVES * filters.length)
-      throw invalidArgument(
-        argument,
-        `combines the names of renamed fields in more than ${MAX_ALTERNATIVES} ways: test fewer fields`,
-      )
+    if (all.length > MAX_ALTERNATIVES * filters.length) throw tooManyAlternatives(argument)
   }
   return all.length === filters.length ? filters : all
 }

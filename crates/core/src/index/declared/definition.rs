@@ -30,7 +30,7 @@ pub struct IndexDefinition {
     /// The facts whose events are indexed. Empty means all facts.
     pub facts: Vec<String>,
     field: Field,
-    /// The indexed member path, followed by one path for each alias of its last member.
+    /// The indexed member path, followed by one path for each alias of its last or first member.
     paths: Vec<Vec<String>>,
     /// Identifies its files. Definitions that differ only in their names share them.
     pub(super) key: u64,
@@ -39,19 +39,23 @@ pub struct IndexDefinition {
 
 impl IndexDefinition {
     /// Decodes a definition from the state log. It consists of three string lists: `on`, `facts`, and the
-    /// aliases of the last member. Returns `None` for a definition in a newer format.
+    /// aliases of the last member. A fourth list may have the former names of the first member. Returns `None`
+    /// for a definition in a newer format.
     pub(crate) fn decode(store_id: [u8; 16], name: &str, value: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(value);
-        let mut texts = || {
+        let texts = |reader: &mut Reader<'_>| {
             let count = reader.u32()?;
             let text = |_| String::from_utf8(reader.bytes32()?.to_vec()).ok();
             (0..count).map(text).collect::<Option<Vec<_>>>()
         };
-        let (on, facts, aliases) = (texts()?, texts()?, texts()?);
+        let (on, facts, aliases) = (texts(&mut reader)?, texts(&mut reader)?, texts(&mut reader)?);
+        let former = if reader.remaining() == 0 { Vec::new() } else { texts(&mut reader)? };
         let path = on.get(1..)?;
         let parents = path.split_last().map_or(path, |(_, parents)| parents);
         let others = aliases.into_iter().map(|alias| [parents, &[alias]].concat());
-        let paths = std::iter::once(path.to_vec()).chain(others).collect();
+        let below = path.get(1..).unwrap_or_default();
+        let renamed = former.into_iter().map(|name| [&[name], below].concat());
+        let paths = std::iter::once(path.to_vec()).chain(others).chain(renamed).collect();
         let field = match (on.first()?.as_str(), path.len()) {
             ("payload", 1..=FILTER_MAX_DEPTH) => Field::Payload,
             ("metadata", 1..=FILTER_MAX_DEPTH) => Field::Metadata,

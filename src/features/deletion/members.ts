@@ -1,0 +1,119 @@
+// A redaction's `members`, which are paths into payloads as the program reads them. The engine removes them from the
+// stored payloads, so this file adds former names, and refuses what only `upcast` supplies.
+
+import { describe } from '../../base/describe.js'
+import { invalidArgument } from '../../base/errors.js'
+import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { mayWrite } from '../../log/read/conversion.js'
+import { payloadBeforeUpcast } from '../../log/read/event.js'
+import { checkStrings } from '../../log/read/filter.js'
+import { LogQuery } from '../../log/read/query.js'
+import { type Renames, renamed } from '../../log/read/renames.js'
+import type { Session } from '../../log/read/session.js'
+import type { Window } from '../../log/read/window.js'
+
+const ARGUMENT = 'options.members'
+
+export function checkMembers(value: unknown): string[] {
+  const members = [...checkStrings(value, ARGUMENT)].sort()
+  if (members.length === 0)
+    throw invalidArgument(ARGUMENT, 'is empty: leave it out to redact everything')
+  const isOtherSyntax = (path: string) => /^\$\.|(?:^\*|\.\*|\[[\d*]*\])(?:\.|$)/.test(path)
+  if (!members.some((path) => path.includes('.') && isOtherSyntax(path))) return members
+  throw invalidArgument(
+    ARGUMENT,
+    "takes names that are joined by dots: write 'lines.sku' for each item of a list, or 'lines.0.sku' for the first",
+  )
+}
+
+/** Returns the path of a member within the payload, or undefined if it names the metadata. */
+const inPayload = (member: string): string | undefined =>
+  member.startsWith('metadata.') ? undefined : member.replace(/^payload\./, '')
+
+const firstName = (path: string): string => path.split('.', 1)[0] as string
+
+/** Returns the top-level fields of a payload that members lead into. */
+export const fieldsOf = (members: readonly string[]): string[] =>
+  members.flatMap((member) => inPayload(member) ?? []).map(firstName)
+
+/** Whether the engine would find a path in a value. */
+function hasPath(value: unknown, path: string): boolean {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false
+  return Object.entries(value).some(
+    ([name, inner]) =>
+      (name === path && inner !== undefined) ||
+      (path.startsWith(`${name}.`) && hasPath(inner, path.slice(name.length + 1))) ||
+      (Array.isArray(value) && hasPath(inner, path)),
+  )
+}
+
+/** Maps each other spelling of the paths to the facts in which it names the same field. */
+function otherSpellings(paths: readonly string[], renames: Renames): Map<string, Set<string>> {
+  const spellings = new Map<string, Set<string>>()
+  for (const path of paths) {
+    const first = firstName(path)
+    for (const [fact, fields] of renames) {
+      const names = [...fields].map((one) => one.flat()).find((all) => all.includes(first)) ?? []
+      for (const other of names.map((name) => name + path.slice(first.length)))
+        if (!paths.includes(other))
+          spellings.set(other, (spellings.get(other) ?? new Set<string>()).add(fact))
+    }
+  }
+  return spellings
+}
+
+/** Returns the members, and the other names under which the matching events store them. */
+export async function storedMembers(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  members: readonly string[],
+  window: Pick<Window, 'from' | 'asOf' | 'signal'>,
+): Promise<string[]> {
+  if (session.upcast === undefined) return [...members]
+  const { renames, writes } = session.upcast
+  const paths = members.flatMap((member) => inPayload(member) ?? [])
+  const spellings = otherSpellings(paths, renames)
+  const written = paths.filter((path) => writes !== undefined && mayWrite(writes, firstName(path)))
+  if (spellings.size === 0 && written.length === 0) return [...members]
+  const needed = new Set<string>()
+  const inOtherFact = new Map<string, string>()
+  for await (const event of new LogQuery(session, filters, window, true)) {
+    const { fact, position } = event
+    const stored =
+      unlessUnreadable(() => payloadBeforeUpcast(event)) ?? unlessUnreadable(() => event.json())
+    for (const [path, facts] of spellings) {
+      if (!hasPath(stored, path)) continue
+      if (facts.has(fact)) needed.add(path)
+      else inOtherFact.set(path, fact)
+    }
+    const given = renamed(stored, renames.get(fact) ?? new Map())
+    const isSupplied = (path: string) =>
+      !hasPath(given, path) &&
+      hasPath(
+        unlessUnreadable(() => event.payload),
+        path,
+      )
+    const supplied = written.find(isSupplied)
+    if (supplied === undefined) continue
+    throw invalidArgument(
+      ARGUMENT,
+      `has ${describe(supplied)}, which the event at position ${position} gets only from upcast, so its data would stay: first redact the stored fields that event.json() shows, or match only newer events`,
+    )
+  }
+  const shared = [...needed].find((path) => inOtherFact.has(path))
+  if (shared === undefined)
+    return [...members, ...[...needed].map((path) => `payload.${path}`)].sort()
+  throw invalidArgument(
+    ARGUMENT,
+    `has a renamed field, whose other name ${describe(shared)} is a different field in '${inOtherFact.get(shared)}' events: redact each fact by itself, as in redact({ entity, fact }, { members })`,
+  )
+}
+
+/** An event that cannot be decoded, decrypted or upcast must not prevent its redaction. */
+function unlessUnreadable(read: () => unknown): unknown {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}
