@@ -113,6 +113,18 @@ test.each([
   })
 })
 
+test.each([undefined, null, ''])('an event for Event Grid may have the topic %j', async (topic) => {
+  const event = { id: '41', topic, eventType: 'placed', subject: 'orders/1', data: { n: 1 } }
+  const store = await memoryStore()
+  for (const events of [1, 0]) expect(await importAll(store, [event])).toMatchObject({ events })
+  expect(await store.event(0)).toMatchObject({
+    entity: 'orders/1',
+    scope: '',
+    payload: { n: 1 },
+    metadata: { id: '41' },
+  })
+})
+
 test('an empty subject counts as none', async () => {
   expect((await imported({ ...EVENT, subject: '' })).entity).toBe('/shop')
 })
@@ -123,7 +135,11 @@ test.each([
   [{ ...EVENT, subject: 17 }, /subject must be text in quotes, not 17/],
   [{ ...EVENT, type: undefined }, /type is missing/],
   [{ ...EVENT, specversion: '2.0' }, /specversion is '2\.0'/],
-  [{ id: 'a', eventType: 'placed', subject: 'a' }, /topic is missing/],
+  [{ id: 'a', eventType: 'placed' }, /subject is missing/],
+  [{ ...EVENT, source: undefined, subject: 'a' }, /source is missing/],
+  [{ id: 'a', eventType: 'b', topic: 'c', source: 'd' }, /topic and source mean the same/],
+  [{ id: 'a', 'detail-type': 'b', source: 'c', detail: {}, data: {} }, /detail and data mean/],
+  [{ ...EVENT, data: {}, data_base64: 'AQID' }, /data and data_base64 mean the same/],
   [{ id: 'a', topic: 'b', eventType: 'c', eventTime: 'noon' }, /eventTime must be a time/],
   [
     { ...EVENT, data: 'A', specversion: '0.3', datacontentencoding: 'base64' },
@@ -210,6 +226,16 @@ test('further attributes are merged into exported metadata of up to 100,000 memb
     message: expect.stringContaining('more than 100000 members'),
   })
 })
+
+test.each([{ metadata: '[1]' }, { metadatabase64: 'AQID' }])(
+  'a further attribute is refused if %j cannot take it',
+  async (metadata) => {
+    await imported({ ...EXPORTED, ...metadata })
+    await expect(imported({ ...EXPORTED, ...metadata, broker: 'east' })).rejects.toThrow(
+      /'broker' would be lost/,
+    )
+  },
+)
 
 test('the longest possible tags are imported, and a far longer attribute is refused unparsed', async () => {
   const tags = Array.from({ length: 64 }, (_, nth) => `${nth}`.padEnd(256, '\x01'))

@@ -57,9 +57,13 @@ const EXPORT_ATTRIBUTES = [
 
 /**
  * Related event formats that are read as CloudEvents. `sign` is the member that identifies a format, and `names` maps
- * its members to attributes.
+ * its members to attributes. `optional` is an attribute that CloudEvents require, but the format does not.
  */
-const OTHER_FORMS: readonly { sign: string; names: Readonly<Record<string, string>> }[] = [
+const OTHER_FORMS: readonly {
+  sign: string
+  names: Readonly<Record<string, string>>
+  optional?: string
+}[] = [
   {
     // CloudEvents 0.1
     sign: 'cloudEventsVersion',
@@ -71,8 +75,12 @@ const OTHER_FORMS: readonly { sign: string; names: Readonly<Record<string, strin
       contentType: 'datacontenttype',
     },
   },
-  // Azure Event Grid
-  { sign: 'eventType', names: { topic: 'source', eventType: 'type', eventTime: 'time' } },
+  {
+    // Azure Event Grid, which adds `topic` only on delivery
+    sign: 'eventType',
+    names: { topic: 'source', eventType: 'type', eventTime: 'time' },
+    optional: 'source',
+  },
   // Amazon EventBridge
   { sign: 'detail-type', names: { 'detail-type': 'type', detail: 'data' } },
 ]
@@ -169,12 +177,12 @@ export function readCloudEvent(
   if (form === undefined && !('specversion' in value)) throw noCloudEvent(value)
   const names =
     form?.names ?? (hasOldContentType(value as Attributes) ? OLD_CONTENT_TYPE : undefined)
-  const given: Attributes = Object.fromEntries(
-    Object.entries(value).map(([name, attribute]) => [names?.[name] ?? name, attribute]),
-  )
+  const given = names === undefined ? (value as Attributes) : renamed(value, names)
   // Returns the name that an attribute has in the file.
   const nameOf = (attribute: string): string =>
-    Object.entries(names ?? {}).find(([, known]) => known === attribute)?.[0] ?? attribute
+    (value as Attributes)[attribute] != null
+      ? attribute
+      : (Object.entries(names ?? {}).find(([, known]) => known === attribute)?.[0] ?? attribute)
   const text = (attribute: string): string => {
     const found = given[attribute]
     if (typeof found === 'string') return found
@@ -184,7 +192,8 @@ export function readCloudEvent(
   }
   const [id, source, type] = ['id', 'source', 'type'].map((attribute) => {
     const name = nameOf(attribute)
-    if (text(attribute) === '') throw new InputError(`${name} is missing`, name)
+    if (text(attribute) === '' && attribute !== form?.optional)
+      throw new InputError(`${name} is missing`, name)
     return text(attribute)
   }) as [string, string, string]
   const version = text('specversion')
@@ -195,6 +204,7 @@ export function readCloudEvent(
     )
   }
   const subject = text('subject')
+  if (subject === '' && source === '') throw new InputError('subject is missing', 'subject')
   const sequence = CHECKPOINT.test(String(given.sequence)) ? String(given.sequence) : undefined
   if (id === NIL_UUID && sequence === undefined) {
     const problem = 'is the nil UUID, so other events would count as this one: give each its own'
@@ -241,6 +251,20 @@ export function readCloudEvent(
   }
 }
 
+/** Returns an event's members under the names of their attributes. */
+function renamed(value: object, names: Readonly<Record<string, string>>): Attributes {
+  const attributes = new Map(Object.entries(value))
+  for (const [name, attribute] of Object.entries(names)) {
+    const [member, other] = [attributes.get(name), attributes.get(attribute)]
+    if (member != null && other != null && member !== other) throw bothGiven(name, attribute)
+    if (attributes.delete(name)) attributes.set(attribute, member ?? other ?? null)
+  }
+  return Object.fromEntries(attributes)
+}
+
+const bothGiven = (one: string, other: string): InputError =>
+  new InputError(`${one} and ${other} mean the same, so one would be lost: leave it out`, other)
+
 function noCloudEvent(value: object): InputError {
   if ('entity' in value && 'fact' in value) {
     return new InputError("this is not a CloudEvent: import it with the format 'ndjson'")
@@ -258,6 +282,7 @@ function payloadOf(
   const { data, data_base64: base64, datacontenttype, datacontentencoding, specversion } = given
   const type = String(datacontenttype ?? '')
   if (base64 != null) {
+    if (data != null) throw bothGiven('data', 'data_base64')
     return {
       payload: bytesOfBase64(base64, 'data_base64'),
       contentType: type || 'application/octet-stream',
@@ -289,12 +314,16 @@ const MAX_TAGS_LENGTH = 1 << 20
 /** Returns the exported metadata, merged with the attributes that map to no other field. */
 function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes): unknown {
   const hasOthers = Object.keys(others).length > 0
-  if (metadatabase64 !== undefined) return bytesOfBase64(metadatabase64, 'metadatabase64')
+  if (metadatabase64 !== undefined) {
+    if (hasOthers) throw noRoomFor(others, 'metadatabase64')
+    return bytesOfBase64(metadatabase64, 'metadatabase64')
+  }
   if (metadata === undefined) return hasOthers ? others : undefined
   // Parsing could exhaust the heap, so the values stay text.
   if (typeof metadata !== 'string' || !isValidJson(Buffer.from(metadata)))
     throw new InputError('metadata must be JSON in a string', 'metadata')
-  if (!hasOthers || !/^\s*\{/.test(metadata)) return new JsonText(metadata)
+  if (!hasOthers) return new JsonText(metadata)
+  if (!/^\s*\{/.test(metadata)) throw noRoomFor(others, 'metadata')
   const members: [string, JsonText][] = []
   eachMember(metadata, tooDeep, (name, _, start, end) => {
     if (members.push([name, new JsonText(metadata.slice(start, end))]) <= MAX_MERGED_MEMBERS) return
@@ -302,6 +331,12 @@ function metadataOf({ metadata, metadatabase64 }: Attributes, others: Attributes
     throw new InputError(problem, 'metadata')
   })
   return { ...Object.fromEntries(members), ...others }
+}
+
+function noRoomFor(others: Attributes, member: string): InputError {
+  const [name = ''] = Object.keys(others)
+  const problem = `${describe(name)} would be lost, because ${member} is not a JSON object that could take it: leave it out`
+  return new InputError(problem, name)
 }
 
 function parsedTags(value: unknown): unknown {
