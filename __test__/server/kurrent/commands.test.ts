@@ -233,8 +233,9 @@ test('an import ends with the streams that are not as at the source, on every ru
   source.hidden = [...equal, 'more'].map((stream) => `0@${stream}`)
   const words = importing(newDirectory(), source.address)
   for (const _ of [1, 2]) {
-    const lines = (await tetralog(words)).stderr.trimEnd().split('\n')
-    expect(lines).toEqual([
+    const { code, stderr } = await tetralog(words)
+    expect(code).toBe(1)
+    expect(stderr.trimEnd().split('\n')).toEqual([
       'Metadata is malformed, and has no effect, for: ignored, more',
       expect.stringContaining('new'),
       expect.stringContaining('44 streams were compared with the source, and 3 differ'),

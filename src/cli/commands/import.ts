@@ -1,5 +1,5 @@
 import { isServerUrl } from '../../rpc/address.js'
-import { command, UsageError } from '../command.js'
+import { command, FAILED, UsageError } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
 import { isStore, WRITTEN_STORE, withWriter } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
@@ -62,16 +62,16 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
       const skipsRefused = values['skip-refused'] === true
       const ignoresAcls = values['ignore-acls'] === true
       const source = new KurrentSource(values.from, signal)
-      await withWriter(call, values.create === true, async (store) => {
+      const isSame = await withWriter(call, values.create === true, async (store) => {
         const copy = new KurrentImport(store, source, terminal, {
           signal,
           skipsRefused,
           ignoresAcls,
         })
-        await copy.catchUp()
-        if (values.follow) await copy.follow()
+        const hasNoDifference = await copy.catchUp()
+        return values.follow ? copy.follow() : hasNoDifference
       }).finally(() => source.close())
-      return undefined
+      return isSame || skipsRefused ? undefined : FAILED
     }
     for (const flag of ['follow', 'skip-refused', 'ignore-acls'] as const)
       if (values[flag]) throw new UsageError(`--${flag} goes only with --from`)

@@ -83,9 +83,9 @@ export class KurrentImport {
 
   /**
    * Copies what the source has now. It reads instead of subscribing, because only newer servers report when a subscription has
-   * caught up.
+   * caught up. Returns whether all streams that it has compared are the same as at the source.
    */
-  async catchUp(): Promise<void> {
+  async catchUp(): Promise<boolean> {
     const newest = await this.#source.readOne({ all: { end: true }, backwards: true })
     if (!this.#source.isLeader)
       this.#terminal.note('The leader cannot be reached, so this copies a node that may lag')
@@ -104,6 +104,7 @@ export class KurrentImport {
       this.#report()
     }
     this.#summarize()
+    return this.#differing.length === 0
   }
 
   /** Copies new events until it is stopped, also across restarts of the source. */
