@@ -113,7 +113,7 @@ describe('a new release changes a field that the old one filters on', () => {
     const encrypting = () => next.append(event)
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'handler' filters on/)
     await consumer.close()
-    await (await old.consume('handler', { fact: 'shipped' }, () => {}, { from: 'start' })).close()
+    await (await old.consume('handler', { fact: 'shipped' }, () => {}, { from: 'now' })).close()
     await expect(encrypting()).rejects.toThrow(/'city', which the consumer 'pull' filters on/)
     await store.consumers.delete('pull')
 

@@ -128,7 +128,8 @@ test('a snapshot about other facts does not keep the name of its entity', async 
 test('the earlier filters of a consumer are erased', async () => {
   await store.append([OTHER, HERS])
   for (const entity of [HERS.entity, 'shop']) {
-    await using consumer = await store.consume('mails', { entity }, () => {}, { from: 'start' })
+    const from = entity === 'shop' ? 'now' : 'start'
+    await using consumer = await store.consume('mails', { entity }, () => {}, { from })
     await consumer.upTo()
   }
   expect(await erase()).toEqual([])

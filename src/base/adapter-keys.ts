@@ -4,6 +4,12 @@ import type { TetralogError } from './errors.js'
 /** An option of `consume()`. If it is true, the first run in this process starts at `from`, whatever was saved. */
 export const STARTS_AFRESH = Symbol.for('tetralog.startsAfresh')
 
+/**
+ * An option of `consume()`: a function that closing awaits after the last handler, before a standby can take over. It
+ * must not reject.
+ */
+export const ON_LEAVE = Symbol.for('tetralog.onLeave')
+
 /** The key of the store's hidden method of the type `FindHidden`. */
 export const FIND_HIDDEN = Symbol.for('tetralog.findHidden')
 

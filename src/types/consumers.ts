@@ -86,7 +86,10 @@ export interface Due {
 export interface ConsumerOptions {
   /**
    * Where a new consumer starts: at the oldest event (`'start'`), at the first event after this call (`'now'`), or at a
-   * position. A new consumer is refused without it, and one that already has a checkpoint ignores it.
+   * position. A new consumer is refused without it, and one that already has a checkpoint continues from there.
+   *
+   * A changed filter is refused if it adds events that lie between this start and the checkpoint, because they would be
+   * skipped. With `'now'`, they are skipped as asked.
    */
   readonly from?: 'start' | 'now' | number | undefined
   /**

@@ -12,7 +12,7 @@
 //
 // docs/internals/consumers.md follows one failed event through these files.
 
-import { STARTS_AFRESH } from '../../base/adapter-keys.js'
+import { ON_LEAVE, STARTS_AFRESH } from '../../base/adapter-keys.js'
 import { closed, consumerRunning, readOnly } from '../../base/errors.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { pid } from '../../base/platform.js'
@@ -84,7 +84,9 @@ export async function consume(
       newestDelivery,
       options,
       start,
+      isFromNow: options.start === 'now',
       startsAfresh,
+      onLeave: Object(rawOptions)[ON_LEAVE],
       owner,
     }
     return await (options.distribute ? Worker : OwnedConsumer).begin(job, onEnd)

@@ -17,8 +17,12 @@ export interface Job {
   readonly pull?: PullRecord
   /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */
   readonly start: FollowStart | undefined
+  /** Whether `start` stands for `'now'`, so that no earlier event is wanted. */
+  readonly isFromNow?: boolean | undefined
   /** Whether the run begins at `start` even if the consumer exists. */
   readonly startsAfresh?: boolean
+  /** Awaited after the last run, before the name is released. It never rejects. */
+  readonly onLeave?: (() => Promise<void>) | undefined
   readonly owner: Owner
 }
 

@@ -81,6 +81,7 @@ export class OwnedConsumer implements Consumer {
         options.signal?.throwIfAborted()
         this.#unregister = context.shutdown.add('consumers', () => this.end())
       },
+      onLeave: job.onLeave,
       onChange: (left) => {
         this.#position = left?.position ?? this.#position
         this.#leftHandlers = left?.delivery.handlers ?? this.#leftHandlers

@@ -17,7 +17,8 @@ import { scheduleTimer } from '../run/timers.js'
 import { deliverable, keyOf, pendingAt } from '../state/key.js'
 import { type ConsumerRecord, listKeys, readRecord } from '../state/records.js'
 import type { ConsumerState } from '../state/state.js'
-import { filtersIdOf, type Handover, sendNote } from './handover.js'
+import { backfillStart, refuseSkipping } from './filter-changes.js'
+import { filtersIdOf, type Handover, readHandover, sendNote } from './handover.js'
 import type { Period } from './protocol.js'
 
 /** How many events are compared with the earlier filters at a time. */
@@ -57,6 +58,7 @@ export async function beginStandby(
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = filtersIdOf(filters)
   if (waits === filtersIdOf(record.filters)) return { since, after }
+  if (isNew) await refuseSkipping(job, record, await readHandover(context.state, name, since))
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
 }
 
@@ -86,17 +88,14 @@ export async function backfill(
   job: Job,
   state: ConsumerState,
   stored: ConsumerRecord,
-  { waiting, periods }: Handover,
+  handover: Handover,
   standby: Standby | undefined,
 ): Promise<void> {
-  const id = filtersIdOf(job.filters)
+  const { periods } = handover
   const checkpoint = positionOf(stored.after)
   const isOfRecord = standby !== undefined && (standby.since ?? stored.since) === stored.since
-  const waitsAfter = waiting.find(([other]) => other === id)?.[1] ?? checkpoint
-  let after = Math.max(
-    Math.min(waitsAfter, isOfRecord ? standby.after : checkpoint),
-    periods.findLast(({ filters }) => filtersIdOf(filters) === id)?.upTo ?? -1,
-  )
+  const arrivedAt = isOfRecord ? Math.min(standby.after, checkpoint) : checkpoint
+  let after = backfillStart(job, handover, arrivedAt)
   const passed = new Map<string, number[]>()
   for (const { filters, upTo } of [...periods, { filters: stored.filters, upTo: checkpoint }]) {
     for await (const event of passedEvents(job, after, {

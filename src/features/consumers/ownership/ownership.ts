@@ -63,6 +63,8 @@ export interface Role<R extends Run> {
   checkRestored?(): Promise<void>
   /** Called just before `begun` resolves. If it throws, the ownership fails. */
   onBegin?(): void
+  /** Awaited after the last run has ended, before the name is released. It must not reject. */
+  onLeave?: (() => Promise<void>) | undefined
   /** Called after each change of state. `left` is the run that has just been given up. */
   onChange?(left: R | undefined): void
 }
@@ -273,6 +275,7 @@ export class Ownership<R extends Run> {
       (error: unknown) => (isInterruption(error) ? undefined : { error }),
     )
     if (this.#leaving !== undefined) await this.#leaving
+    if (this.#role.onLeave !== undefined) await this.#role.onLeave()
     const wasOwner = this.run !== undefined && !this.#lost.signal.aborted
     this.#task.stop()
     // The writer handles calls in order, so its reply to any later call proves that the name is free.

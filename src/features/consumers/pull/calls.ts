@@ -14,6 +14,8 @@ export interface PullDefinition extends EventSelection {
   readonly pull: PullRecord
   /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */
   readonly start: FollowStart | undefined
+  /** Whether `start` stands for `'now'`, so that no earlier event is wanted. */
+  readonly isFromNow?: boolean | undefined
   /** Set if `filters` match all events only because the caller has passed none. */
   readonly isFilterOmitted?: boolean | undefined
   /**

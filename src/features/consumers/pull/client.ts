@@ -63,6 +63,7 @@ export async function createConsumer(
       filters,
       isFilterOmitted: match === undefined,
       start: await start,
+      isFromNow: options.start === 'now',
     })
   }
   await beforeClosing(shutdown, Promise.all([start, order.runBeside(name, create)]))

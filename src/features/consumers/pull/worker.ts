@@ -140,7 +140,7 @@ export class Worker implements Consumer {
    * Creates or joins the consumer. Goes on standby if it is running with another selection, or without `distribute`.
    */
   async #join(): Promise<void> {
-    const { context, name, filters, options, start } = this.#job
+    const { context, name, filters, options, start, isFromNow } = this.#job
     const { order, due, attempts, leaseMs, retryDelayMs, durability } = options
     const pull = { attempts, leaseMs, retryDelayMs, durability }
     // A restored server may have no record of the consumer. Otherwise a missing record means that it was deleted.
@@ -156,6 +156,7 @@ export class Worker implements Consumer {
         identity: this.#identity,
         pull,
         start,
+        isFromNow,
         worker: isNew ? 'new' : 'standby',
       })
       this.#state = 'active'

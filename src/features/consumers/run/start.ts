@@ -18,6 +18,7 @@ import type { DeliveryOwner } from '../handler/delivery.js'
 import type { Job } from '../job.js'
 import { startOfNew } from '../omissions.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
+import { refuseSkipping } from '../ownership/filter-changes.js'
 import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
 import {
   type ConsumerRecord,
@@ -100,6 +101,7 @@ export async function prepare(
   const handover = await readHandover(context.state, name, stored?.since ?? since)
   const hasOtherFilters =
     stored !== undefined && filtersIdOf(stored.filters) !== filtersIdOf(filters)
+  if (hasOtherFilters && isNew) await refuseSkipping(job, stored, handover)
   const ended = hasOtherFilters && (await periodOf(job, stored))
   if (hasOtherFilters) await backfill(job, state, stored, handover, standby)
 
