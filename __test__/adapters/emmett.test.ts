@@ -239,14 +239,18 @@ test('a reactor continues at its checkpoint, and loses no event however it stops
 })
 
 test.each([
-  ['END', [3]],
-  [{ lastCheckpoint: 1n }, [2, 3]],
-] as const)('a new reactor starts from %o', async (startFrom, expected) => {
+  ['END', undefined, [3]],
+  [undefined, { lastCheckpoint: 1n }, [2, 3]],
+  [undefined, { lastCheckpoint: '0000000000000000002' }, [3]],
+  [{ lastCheckpoint: 1n }, { lastCheckpoint: 1n }, [2, 3]],
+  [{ lastCheckpoint: 0n }, 'END', [3]],
+] as const)('a new reactor with %o starts from %o', async (startFrom, given, expected) => {
   const [events, seen] = [emmettStore(await memoryStore()), [] as number[]]
   await events.appendToStream('s', added(1, 2))
   const eachMessage = ({ data }: Added) => void seen.push(data.n)
   const consumer = await events.process(
-    reactor<Added>({ processorId: 'r', startFrom, eachMessage }),
+    reactor<Added>({ processorId: 'r', ...(startFrom && { startFrom }), eachMessage }),
+    { startFrom: given },
   )
   await events.appendToStream('s', added(3))
   await consumer.upTo()

@@ -72,7 +72,10 @@ export class ProcessorDriver {
   }
 
   async close(): Promise<void> {
-    if (this.#starting !== undefined) await this.#processor.close?.({})
+    if (this.#starting === undefined) return
+    // A start that is still running may yet take a lock.
+    await this.#starting.catch(() => {})
+    await this.#processor.close?.({})
   }
 
   /** Passes one event to the processor. Rejects if the event failed and can be retried. */

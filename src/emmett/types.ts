@@ -108,11 +108,18 @@ export interface Appended<Position = bigint> {
 /** The options of {@link EmmettStore.process}. */
 export interface ProcessOptions {
   /**
-   * Where a new processor starts, unless it has a checkpoint, or a `startFrom` of its own that is `'END'` or a
-   * checkpoint. Such a reactor is refused without this option, even if its own `startFrom` is `'BEGINNING'`, because
-   * Emmett reports the same for one that has none. Default for a projector: `'BEGINNING'`.
+   * Where a processor starts that is new to the store: at the beginning, at the end, or after the event that has the
+   * `globalPosition` `lastCheckpoint` in this store. Default for a projector: `'BEGINNING'`.
+   *
+   * A new reactor is refused without this option, unless its own `startFrom` is `'END'`. Its own `'BEGINNING'` is not
+   * enough, because Emmett reports the same for one that has none. A new processor with a checkpoint of its own is
+   * refused unless `lastCheckpoint` is at least as high, because that checkpoint may belong to another event store.
    */
-  readonly startFrom?: 'BEGINNING' | 'END' | undefined
+  readonly startFrom?:
+    | 'BEGINNING'
+    | 'END'
+    | { readonly lastCheckpoint: bigint | string }
+    | undefined
   /**
    * Whether a projector's read model survives a restart. Every projector needs this option, and a reactor ignores it.
    * With `true`, the projector continues from the store's checkpoint. With `false`, it gets all events again when it
@@ -135,7 +142,7 @@ export interface Processor {
   start(context: object): unknown
   /** Handles events. It is called with one event at a time. */
   handle(events: never[], context: object): unknown
-  /** Called after the consumer has stopped. */
+  /** Called after the last event. Closing the consumer or the store waits up to 15 seconds for it. */
   close?(context: object): unknown
 }
 
@@ -185,10 +192,11 @@ export interface EmmettStore<Position = bigint> {
    * consumer closes. If that `STOP` carries an error, the event is delivered again the next time the processor runs.
    *
    * @returns The consumer, which is on standby if another process is running the same processor.
-   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the processor needs one of the {@link ProcessOptions}.
+   * @throws {TetralogError} ERR_INVALID_ARGUMENT if the processor needs one of the {@link ProcessOptions}, or if its own
+   *   checkpoint would make it skip events.
    */
   process(processor: Processor, options: ProcessOptions): Promise<Consumer>
-  /** Runs a reactor that has run before, or that has a start of its own. */
+  /** Runs a reactor that has run before, or whose own `startFrom` is `'END'`. */
   process(processor: Processor): Promise<Consumer>
 }
 
