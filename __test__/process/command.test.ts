@@ -121,8 +121,9 @@ test('a terminal that does not tell its size gets tables of 80 columns', () => {
 
 describe('an import with --create that fails before the first event', () => {
   test.each([
-    ['of a CSV file', 'id,name\n1,ada\n', /this is not NDJSON/],
-    ['of a quoted CSV file', '"id","name"\n"1","ada"\n', /this is not NDJSON/],
+    ['of a CSV file', 'id,name\n1,ada\n', /To import CSV, .*from-a-table\.md/],
+    ['of a CSV file after an empty line', '\ufeff\r\nid;name\r\n1;ada', /To import CSV/],
+    ['of a quoted CSV file', '"id","name"\n"1","ada"\n', /To import CSV/],
     ['of an event that the store refuses', '{"entity":"a*","fact":"f"}', /entity ends in '\*'/],
   ])('%s says so, and leaves no store behind', async (_, input, problem) => {
     const [there, missing] = [join(folder, 'there'), join(folder, 'missing')]

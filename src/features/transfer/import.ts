@@ -39,7 +39,7 @@ const NO_EVENT = {
 } as const
 
 const READABLE =
-  'A file must be text in UTF-8 or UTF-16, which may be compressed once, with gzip or zstd'
+  'To import CSV, convert its rows as docs/guides/from-a-table.md shows, or pass them to store.import() as objects. A file must be text in UTF-8 or UTF-16, which may be compressed once, with gzip or zstd'
 
 const COPY_REFUSED =
   'this is a copy of an event, whose payload may be decrypted or upcast: pass the event itself, or { ...event.toJSON() }'
@@ -135,10 +135,11 @@ function eventReader(
       : readText(stringifyJson(value))
   }
 
+  let count = 0
   return (event) => {
     try {
       return event instanceof EventText
-        ? readPiece(event, read, NO_EVENT[format], maxPayloadBytes)
+        ? readPiece(event, count++ === 0, read, NO_EVENT[format], maxPayloadBytes)
         : readObject(event.value)
     } catch (error) {
       if (error instanceof InputError) throw event.locate(error)
@@ -149,7 +150,8 @@ function eventReader(
 }
 
 function readPiece(
-  { bytes, line, column }: EventText,
+  { bytes, column }: EventText,
+  isFirst: boolean,
   read: (value: object, json: string) => ImportedEvent,
   noEvent: string,
   maxPayloadBytes: number,
@@ -160,7 +162,7 @@ function readPiece(
   }
   const json = bytes.toString('utf8')
   const isValid = !json.includes('\ufffd') || isUtf8(bytes)
-  if (line === 1 && (column === 1 || !isValid) && !json.startsWith('{'))
+  if (isFirst && (column === 1 || !isValid) && !json.startsWith('{'))
     throw new InputError(`${noEvent}. ${READABLE}`)
   if (!isValid || json.startsWith('{\0'))
     throw new InputError(`this ${NOT_TEXT}`, isValid ? 0 : json.indexOf('\ufffd'))
