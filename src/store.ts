@@ -23,7 +23,6 @@ import { acceptVault } from './features/encryption/accept-vault.js'
 import { stopEncrypting } from './features/encryption/declaring.js'
 import { erase, rewrap } from './features/encryption/erase.js'
 import { vaultSessionOf } from './features/encryption/key-cache.js'
-import { whileImporting } from './features/encryption/late-events.js'
 import { projectInto } from './features/external-projections/projection.js'
 import { execute } from './features/folds/commands/execute.js'
 import { findHidden, load } from './features/folds/load.js'
@@ -1389,7 +1388,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   ): Promise<Transferred> {
     const context = Store.#contextOf(this, 'import')
     const [items, checked] = [importSource(source), importOptions(options)]
-    return await whileImporting(context, () => importEvents(context, items, checked))
+    return await importEvents(context, items, checked)
   }
 
   /**

@@ -129,7 +129,12 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   test('the blind index does not crowd out the most frequent tags', async () => {
     const { store } = await declaringStore()
     await store.append(Array.from({ length: 1001 }, (_, n) => registered('c', `${n}@example.org`)))
-    await store.append({ entity: 'e', fact: 'placed', tags: ['#gift', 'vip'] })
+    await store.append({
+      entity: 'e',
+      fact: 'registered',
+      payload: { plan: 'free' },
+      tags: ['#gift', 'vip'],
+    })
     const page = await overviewOf(store)
     const tags = page.locator('.card', { hasText: 'All tags' }).locator('.ranking a')
     await expect.poll(() => tags.allTextContents(), POLLING).toEqual(['#gift', 'vip'])

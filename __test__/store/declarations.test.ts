@@ -49,7 +49,7 @@ describe('a process that does not declare a fact', () => {
     expect(await (await open()).import(source.all())).toMatchObject({ events: 3 })
   })
 
-  test('is refused filters that cannot match, and warned of those that may mean other facts', async () => {
+  test('is refused filters that cannot match, and those without a fact that would miss an event', async () => {
     const open = await releases()
     await open({ placed: { ...STRICT.placed, searchable: ['phone'] } }, { clear: ['other'] })
     const store = await open()
@@ -60,9 +60,13 @@ describe('a process that does not declare a fact', () => {
     await expect(store.delete({ fact, payload: { address: 'x' } })).rejects.toThrow(
       /would never match/,
     )
-    const count = async () =>
-      expect(await store.query({ payload: { address: 'x' } }).count()).toBe(1)
-    expect(await warningsOf('TETRALOG_FIELD_ENCRYPTED', count)).toHaveLength(1)
+    const anywhere = { payload: { address: 'x' } }
+    expect(await store.query(anywhere).count()).toBe(1)
+    await expect(store.append([], { unless: { match: anywhere } })).rejects.toThrow(
+      /name the facts that you mean/,
+    )
+    await (await open({})).append(order('a', { address: 'x' }))
+    await expect((await open()).query(anywhere).count()).rejects.toThrow(/may miss 'placed' events/)
   })
 
   test('keeps protecting a field after an outdated process has started again, until that is made explicit', async () => {

@@ -108,7 +108,9 @@ describe('a payload', () => {
     expect(other?.text()).toContain('12345678901234567890')
     expect(Object.keys(other?.payload as object)).toEqual(['total', '__proto__'])
     expect(await store.query({ payload: { total: 3 } }).count()).toBe(1)
-    expect(await store.query({ payload: { address: 'Harbour Lane' } }).count()).toBe(0)
+    await expect(store.query({ payload: { address: 'Harbour Lane' } }).count()).rejects.toThrow(
+      /may miss/,
+    )
     await store.erase('ada')
     expect(await store.event(0)).toMatchObject({
       erased: true,

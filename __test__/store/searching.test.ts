@@ -17,7 +17,7 @@ import {
   withEmail,
 } from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const TAKEN = { code: 'ERR_CONDITION_FAILED' }
@@ -373,17 +373,15 @@ describe('a search that could be wrong is refused', () => {
       )
     const byEmail = { payload: { email: ADA } }
     await expectRefused(
-      [() => append(byEmail), () => append(withEmail(ADA), ['plan'])],
+      [
+        () => append(byEmail),
+        () => append(withEmail(ADA), ['plan']),
+        () => append([byEmail, { tags: { all: ['own hash'] } }]),
+        () => append({ payload: { plan: 'cancelled' } }),
+      ],
       /the append encrypts that field/,
     )
-    await append({ ...byEmail, fact: 'invited' })
-    await append({ payload: { other: 1 } })
-    const beside = async () => {
-      await append([byEmail, { tags: { all: ['own hash'] } }])
-      await append({ payload: { plan: 'cancelled' } })
-    }
-    expect(await warningsOf('TETRALOG_CONDITION_ENCRYPTED', beside)).toHaveLength(1)
-    await append(byEmail, ['email'])
+    await append({ ...byEmail, fact: 'invited' }, ['email'])
     await expect(append(byEmail, ['email'])).rejects.toMatchObject(TAKEN)
     expect((await store.latest('a'))?.payload).toEqual(registered('a', ADA).payload)
   })

@@ -11,6 +11,7 @@ import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
 import { PullConsumerRegistry } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { DeclarationRecord } from '../features/encryption/declaration-record.js'
+import { recordCopies } from '../features/encryption/undeclared-envelopes.js'
 import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { AppendQueue } from '../log/append/append-queue.js'
@@ -130,12 +131,16 @@ export function openEngine(
 export function newContext(
   { session, queue, writer, info }: Pick<StoreContext, 'session' | 'queue' | 'writer' | 'info'>,
   bucketLevel: () => BucketLevel,
+  isLimited = false,
 ) {
   const shutdown = new ShutdownSteps()
   const durability = new BucketDurability({ writer, shutdown, info }, bucketLevel)
   const needs = new Needs({ writer, info, shutdown })
   queue.durability = durability
   queue.needs = needs
+  // One tenant must not be able to stop the filters of all others.
+  if (!isLimited)
+    queue.onCopied = (copies, receipt) => recordCopies({ session, queue, writer }, copies, receipt)
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
   queue.hasUpcast = session.hasUpcast

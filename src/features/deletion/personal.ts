@@ -56,29 +56,23 @@ export async function checkRedaction(
     const { position, subject, erased, fact } = event
     const declared = personal.facts.get(fact)
     if (declared?.formerly !== undefined) refuseOtherNames(event, declared, members)
-    if (declared === undefined || subject === undefined || erased) continue
+    if (subject === undefined || erased) continue
     // Without keys, an erased event looks like any other.
     const lacksKeys = session.keys === undefined && !personal.own.has(fact)
-    if (!lacksKeys && event.tags.some(isLost)) {
+    if (declared !== undefined && !lacksKeys && event.tags.some(isLost)) {
       const problem = `would remove the tags by which the event at position ${position} is searched: list the other tags, or erase its subject first`
       throw invalidArgument('options.tags', problem)
     }
     const clear = event.contentType === JSON_ENVELOPE_TYPE ? event.json<object>() : {}
     const unseen = members.filter(
-      (name) => !Object.hasOwn(clear, name) && !declared.except.includes(name),
+      (name) => !Object.hasOwn(clear, name) && !declared?.except.includes(name),
     )
-    if (lacksKeys && unseen.length > 0)
-      personal.warnOfEncrypted(
-        fact,
-        `Redacting '${unseen[0]}'`,
-        'Erase their subjects, or redact the whole payload.',
-      )
     const has = (name: string) => isRecord(event.payload) && Object.hasOwn(event.payload, name)
     const hidden = lacksKeys
-      ? undefined
+      ? unseen[0]
       : [...unseen, ...paths.filter((path) => path.includes('.'))].find(has)
     if (hidden === undefined) continue
-    const problem = `has '${hidden}', which is encrypted in the event at position ${position}, and would stay: erase its subject, redact the whole payload, or match only older events`
+    const problem = `has '${hidden}', which ${lacksKeys ? 'may be' : 'is'} encrypted in the event at position ${position}, and would stay: erase its subject, redact the whole payload, or match only older events`
     throw invalidArgument('options.members', problem)
   }
 }

@@ -1,6 +1,10 @@
 // Declares the writer calls for a store's declaration of personal data.
 import type { StoredInClear } from '../../log/personal/read/clear-data.js'
-import type { FactField, FieldFindings } from '../../log/personal/read/declaration-history.js'
+import type {
+  ClearFields,
+  FactField,
+  FieldFindings,
+} from '../../log/personal/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/personal/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { PositionRange } from './ranges.js'
@@ -13,6 +17,9 @@ export interface DeclareRequest extends FieldFindings {
   /** The facts that are declared as clear. */
   readonly clearFacts?: readonly string[]
   readonly stored?: StoredInClear | undefined
+  readonly undeclared?: readonly ClearFields[]
+  /** Whether `undeclared` comes from reading the stored events. */
+  readonly isSurvey?: boolean
   /** The history's `checkEpoch` when the check began that has found `clear`. */
   readonly checkEpoch?: number
 }

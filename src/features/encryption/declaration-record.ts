@@ -12,10 +12,12 @@ import {
 import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
 import { suggest } from '../../base/validate/suggestion.js'
+import { wellFormed } from '../../base/validate/text.js'
 import type { WriterContext } from '../../log/context.js'
 import { appendAsWriter } from '../../log/own-append.js'
 import { DECLARATION } from '../../log/personal/read/clear-data.js'
 import {
+  type ClearFields,
   type DeclarationHistory,
   type FactField,
   LOST_HISTORY,
@@ -145,7 +147,15 @@ export class DeclarationRecord {
   }
 
   async declare(request: DeclareRequest): Promise<void> {
-    const { facts: given, clearFacts, stored: found, checkEpoch, ...findings } = request
+    const { facts: given, clearFacts, stored: found, checkEpoch, ...others } = request
+    const { undeclared = [], isSurvey, ...findings } = others
+    if (!Array.isArray(undeclared)) throw invalidArgument('undeclared', 'must be an array')
+    const envelopes = undeclared.map(
+      (one): ClearFields => [
+        wellFormed(one?.[0], 'undeclared'),
+        checkStrings(one[1], 'undeclared'),
+      ],
+    )
     for (const kind of ['encrypted', 'clear', 'unchecked', 'tracked', 'outdated'] as const) {
       const fields = findings[kind] ?? []
       if (!Array.isArray(fields)) throw invalidArgument(kind, 'must be an array')
@@ -162,6 +172,7 @@ export class DeclarationRecord {
         history
           .declaring(facts)
           .withClear(clear, stored)
+          .withUndeclared(envelopes, isSurvey === true)
           .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
@@ -184,9 +195,11 @@ export class DeclarationRecord {
   }
 
   async stopEncrypting(fact: string, effect: Effect): Promise<void> {
-    const hasEnvelopes = !this.#history.facts.includes(fact) || (await this.#hasEnvelopes(fact))
+    const isKnown = ({ facts, undeclared }: DeclarationHistory) =>
+      facts.includes(fact) || undeclared.has(fact)
+    const hasEnvelopes = !isKnown(this.#history) || (await this.#hasEnvelopes(fact))
     const ending = (history: DeclarationHistory): DeclarationHistory => {
-      if (history.facts.includes(fact)) return history.ending(fact, hasEnvelopes)
+      if (isKnown(history)) return history.ending(fact, hasEnvelopes)
       const problem = `is ${describe(fact)}, which was never declared as personal`
       throw invalidArgument('fact', problem, suggest(fact, history.facts))
     }

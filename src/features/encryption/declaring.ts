@@ -21,6 +21,7 @@ import { checkLateEvents, checkOvertakenAppends, without } from './late-events.j
 import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
 import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
+import { recordEncryptOption, surveyUndeclared } from './undeclared-envelopes.js'
 import { fieldsChangedSince } from './undeletions.js'
 
 /** The findings of a check, and the state of the log in which it began. */
@@ -47,6 +48,7 @@ export async function recordOwnDeclaration(
   } = store
   const { own, ownClear } = declarations
   recordContestedFields(store)
+  recordEncryptOption(store)
   if (store.info.readOnly || store.hasReadToken) return
   const lacksStored = (): boolean => {
     const { stored, isLost } = declarations.history
@@ -65,6 +67,7 @@ export async function recordOwnDeclaration(
   if (session.keys !== undefined) {
     checkInBackground(store)
     checkOvertakenAppends(store)
+    await surveyUndeclared(store)
   }
   if (!isGiven && ownClear.length === 0) return
   const text =

@@ -1,7 +1,6 @@
 // Checks the events that the check of a new clear field (loosening.ts) could not see, because they were stored later.
 // The writer does the same for undeleted events, in undeletions.ts.
 
-import { afterAppend } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import type { FactField } from '../../log/personal/read/declaration-history.js'
 import { DECLARE_PERSONAL } from './declaration-calls.js'
@@ -23,30 +22,6 @@ export async function checkLateEvents(
         [found === 'failed' ? 'outdated' : 'encrypted']: [one],
       })
   }
-}
-
-/**
- * Runs an import. If its envelopes lack clear fields, they may have those encrypted, so the stored events are checked
- * again.
- */
-export async function whileImporting<T>(store: StoreContext, work: () => Promise<T>): Promise<T> {
-  const absent = new Map<string, Set<string>>()
-  const { imports } = store.queue.declarations
-  imports.add(absent)
-  const outdateChecks = async (): Promise<void> => {
-    imports.delete(absent)
-    const outdated = [...absent].flatMap(([fact, names]) =>
-      [...names].map((name) => [fact, name] as const),
-    )
-    if (outdated.length > 0 && store.maySaveState)
-      await store.writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
-  }
-  const result = await work().catch(async (error: unknown) => {
-    await outdateChecks().catch(() => {})
-    throw error
-  })
-  await outdateChecks().catch((error: unknown) => Promise.reject(afterAppend(error)))
-  return result
 }
 
 export const without = (all: readonly FactField[], known: readonly FactField[]): FactField[] =>

@@ -42,7 +42,9 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
     if (isKnown || given.except.length === 0) continue
     // Before its first declaration, a fact has envelopes only from an import or the option `encrypt`.
     const isFirst = history.versionsOf(fact).length === 0
-    if (isFirst && !(await hasRecentEnvelopes(session, fact).catch(() => false))) continue
+    const mayHaveEnvelopes = async () =>
+      history.undeclared.has(fact) || (await hasRecentEnvelopes(session, fact).catch(() => false))
+    if (isFirst && !(await mayHaveEnvelopes())) continue
     const declared = history.withKnownNames(fact, given)
     const isAmong = (names: readonly string[], field: string) =>
       namesOf(declared, field).some((name) => names.includes(name))
@@ -113,7 +115,7 @@ export async function checkNewest(
 }
 
 /** Whether any event in a window has one of these fields encrypted. Rejects if this process lacks an event's key. */
-async function isEncrypted(
+export async function isEncrypted(
   session: Session,
   fact: string,
   names: readonly string[],

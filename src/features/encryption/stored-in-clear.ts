@@ -18,7 +18,7 @@ import { expiredFacts } from '../deletion/deletions.js'
 /** A program that generates the names of its facts has to declare their prefix. */
 const MAX_FACTS = 1000
 /** How many of a fact's newest events are searched for a payload or a tag. */
-const SAMPLE = 10_000
+export const SAMPLE = 10_000
 /** How many neighbouring events are read for their facts, before counting finds the next unknown one. */
 const NEIGHBOURS = 1000
 
@@ -79,7 +79,7 @@ async function removedFactsOf({ session, state }: StoreContext): Promise<string[
 }
 
 /** Lists the facts of a store, the most recently used first. Counting needs only the indexes, so most events are not read. */
-async function factsOf(session: Session): Promise<string[]> {
+export async function factsOf(session: Session): Promise<string[]> {
   const facts = new Set<string>()
   const hasOthers = async (after: number, asOf: number): Promise<boolean> => {
     const count = (filter: CheckedFilter) =>

@@ -4,7 +4,11 @@
 
 import { hasCode, invalidArgument, isStateLost } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
-import type { DeclarationHistory, FactField } from '../../log/personal/read/declaration-history.js'
+import type {
+  ClearFields,
+  DeclarationHistory,
+  FactField,
+} from '../../log/personal/read/declaration-history.js'
 import { PersonalData } from '../../log/personal/read/personal-data.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { decodeRecord } from '../../log/state/records.js'
@@ -31,17 +35,25 @@ export function checkFirstEncrypted(store: Context, found: FactField): Promise<v
   return refuseBrokenFilters(store, history, after)
 }
 
+/** Rejects if a saved filter would miss the first envelope of a fact that is not personal. */
+export function checkFirstUndeclared(store: Context, found: ClearFields): Promise<void> {
+  const { history } = store.queue.declarations
+  const after = new PersonalData(new Map(), history.withUndeclared([found]))
+  return refuseBrokenFilters(store, history, after, 'events.encrypt')
+}
+
 async function refuseBrokenFilters(
   store: Context,
   history: DeclarationHistory,
   after: PersonalData,
+  argument = ARGUMENT,
 ): Promise<void> {
   const before = new PersonalData(new Map(), history)
   for (const [owner, filters] of await savedFilters(store)) {
     const field = before.encryptedFieldOf(filters) ? undefined : after.encryptedFieldOf(filters)
     if (field === undefined) continue
-    const problem = `encrypts the field '${field}', which ${owner} filters on. List the field in except. To encrypt it, first run a release in which that filter does not use it, or delete ${owner}`
-    throw invalidArgument(ARGUMENT, problem)
+    const problem = `encrypts the field '${field}', which ${owner} filters on. List the field in except. To encrypt it, first run a release in which that filter names only other facts or does not use the field, or delete ${owner}`
+    throw invalidArgument(argument, problem)
   }
 }
 

@@ -112,7 +112,7 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
   })
   return {
     ...{ session, queue, writer, info, time: whole.time, path: undefined },
-    ...newContext({ session, queue, writer, info }, () => whole.durability.level),
+    ...newContext({ session, queue, writer, info }, () => whole.durability.level, true),
     contention: new OwnContention(whole.contention, (key) => ownKey(restriction, key)),
     state: new StateLog(session, overRpc(writer)),
     maySaveState: false,

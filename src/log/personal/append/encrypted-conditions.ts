@@ -2,16 +2,12 @@
 // encrypted field would always pass. A condition on a searchable field is therefore rewritten as a search of the blind
 // index, and conditions on other encrypted fields are rejected.
 
-import { isRecord } from '../../../base/describe.js'
 import { invalidArgument } from '../../../base/errors.js'
-import { isFirstWarning, warn } from '../../../base/warnings.js'
 import { refuseAppend } from '../../append/packed.js'
-import { type PayloadField, parsedValue } from '../../append/payload-fields.js'
 import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
-import { admits } from '../../read/patterns.js'
-import type { EventNames } from '../codec/envelope.js'
+import { admitsFact } from '../../read/patterns.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import type { PersonalData } from '../read/personal-data.js'
 
@@ -41,7 +37,6 @@ export class EncryptedConditions {
   #appendAt = 0
   /** The filters in the conditions of the append that is being packed. */
   #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
-  #asksForFields = false
 
   constructor(packer: Packer, declarations: KnownDeclarations) {
     this.#packer = packer
@@ -61,16 +56,10 @@ export class EncryptedConditions {
     return this.#unchecked.length > 0
   }
 
-  /** Whether a condition of the append that is being packed looks at payloads. */
-  get asksForFields(): boolean {
-    return this.#asksForFields
-  }
-
   beginAppend(owner: OwningAppend, at: number): void {
     this.#appendAt = at
     if (owner === this.#owner) return
     this.#owner = owner
-    this.#asksForFields = false
     if (this.#filters.length > 0) this.#filters = []
   }
 
@@ -83,10 +72,7 @@ export class EncryptedConditions {
   add(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
     if (this.#declarations.personal?.hasSearch(filters))
       this.#searches.push({ filters, afterAt, appendAt: this.#appendAt, owner: this.#owner })
-    for (const filter of filters) {
-      this.#filters.push({ filter, argument })
-      this.#asksForFields ||= filter.payload !== undefined
-    }
+    for (const filter of filters) this.#filters.push({ filter, argument })
   }
 
   addIfUnchecked(filters: readonly CheckedFilter[], afterAt: number, argument: string): void {
@@ -117,26 +103,16 @@ export class EncryptedConditions {
     this.#unchecked = []
   }
 
-  /**
-   * Rejects an append whose conditions look for a value that the append itself encrypts, because they could never
-   * detect a duplicate. If the filter has another value, or another filter can match, it may be meant for unencrypted
-   * events, and only causes a warning.
-   */
-  refuseUnmatchable({ entity, fact }: EventNames, encrypted: readonly PayloadField[]): void {
-    const hiddenOf = ({ payload = {} }: CheckedFilter) =>
-      encrypted.find(({ name }) => Object.hasOwn(payload, name))
-    if (this.#filters.every(({ filter }) => hiddenOf(filter) === undefined)) return
-    const own = this.#filters
-      .filter(({ filter }) => admits(filter, 'fact', fact) && admits(filter, 'entity', entity))
-      .map(({ filter, argument }) => ({ filter, argument, field: hiddenOf(filter) }))
-    const repeating = own.find(({ filter, field }) => field && asksForValueOf(filter, field))
-    const { argument, field } = repeating ?? own.find(({ field }) => field) ?? {}
-    if (field === undefined) return
-    const path = memberPath(`${argument}.payload`, [field.name])
-    const problem = `can never match '${fact}' events like this one, because the append encrypts that field: declare it as searchable in encryption.personal`
-    if (repeating && own.every(({ field }) => field)) throw invalidArgument(path, problem)
-    if (isFirstWarning('encrypted condition'))
-      warn('TETRALOG_CONDITION_ENCRYPTED', `${path} ${problem}.`)
+  /** Rejects an append whose conditions test a field that its option `encrypt` does not leave clear. */
+  refuseUnmatchable(fact: string, except: readonly string[]): void {
+    for (const { filter, argument } of this.#filters) {
+      const field = Object.keys(filter.payload ?? {}).find((name) => !except.includes(name))
+      if (field === undefined || !admitsFact(filter, fact)) continue
+      throw invalidArgument(
+        memberPath(`${argument}.payload`, [field]),
+        `can never match '${fact}' events like this one, because the append encrypts that field: list it in encrypt.except, declare it as searchable in encryption.personal, or name only other facts in the filter`,
+      )
+    }
   }
 
   /** Moves the `after` of each search past the matches of erased subjects, which the engine cannot tell from others. */
@@ -170,10 +146,4 @@ export class EncryptedConditions {
     const filters = searches.flatMap((search) => search.filters)
     return index.hasEntries(filters, after).catch(() => true)
   }
-}
-
-/** Whether a filter looks for the value that a field has. Objects are not compared, and count as equal. */
-function asksForValueOf({ payload }: CheckedFilter, field: PayloadField): boolean {
-  const values: unknown[] = [parsedValue(field)].flat()
-  return [payload?.[field.name]].flat().some((one) => isRecord(one) || values.includes(one))
 }

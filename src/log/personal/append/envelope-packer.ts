@@ -3,6 +3,7 @@
 // place in the order of appends.
 
 import { invalidArgument, limitExceeded } from '../../../base/errors.js'
+import { stringifyJson } from '../../../base/platform.js'
 import { isUint8 } from '../../../base/validate/bytes.js'
 import { wellFormed } from '../../../base/validate/text.js'
 import { EVENT, EVENT_FLAG, PAYLOAD_KIND } from '../../../native/layouts.js'
@@ -22,6 +23,7 @@ import {
   JSON_ENVELOPE_TYPE,
   writeHeader,
 } from '../codec/envelope.js'
+import type { ClearFields, FactField } from '../read/declaration-history.js'
 import { type DeclaredFact, withFormerNames } from '../read/declarations.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import type { PersonalData } from '../read/personal-data.js'
@@ -74,9 +76,12 @@ interface PendingEnvelope extends EventNames {
   readonly textEnd: number | undefined
   readonly eventAt: number
   readonly owner: OwningAppend
-  /** The fields that the envelope encrypts although another version leaves them clear. Undefined if there are none. */
-  readonly contested: readonly string[] | undefined
+  /** What the store must record before it has the envelope, so that no filter misses it. Usually undefined. */
+  readonly records: readonly FilterRecord[] | undefined
 }
+
+/** A field that another version of the declaration leaves clear, or the clear fields of a fact that is not personal. */
+type FilterRecord = { readonly contested: FactField } | { readonly undeclared: ClearFields }
 
 /** Describes a payload without revealing its content. */
 const typeOf = (payload: unknown): string => `a value of the type ${typeof payload}`
@@ -97,7 +102,7 @@ export class EnvelopePacker {
   /** Set if the payload had to be serialised before it is packed. */
   #fields: readonly PayloadField[] | undefined
   #indexTags: readonly string[] | undefined
-  #contested: readonly string[] | undefined
+  #records: readonly FilterRecord[] | undefined
   #contentType = ''
   #from = 0
 
@@ -164,9 +169,7 @@ export class EnvelopePacker {
     const kind = this.#readType(plain.contentType, payload, writer)
     const needsFields = declared ? namesFields(declared) : option?.except !== undefined
     const isJson = kindOf(this.#contentType) === PAYLOAD_KIND.json
-    const wantsFields =
-      isJson &&
-      (needsFields || this.conditions.asksForFields || this.#declarations.contested.has(plain.fact))
+    const wantsFields = isJson && (needsFields || this.#declarations.contested.has(plain.fact))
     const json = wantsFields ? writer.objectText(payload, kind) : undefined
     if (needsFields && json === undefined) {
       const owner = declared ? `the declaration of '${plain.fact}'` : 'encrypt.except'
@@ -174,7 +177,7 @@ export class EnvelopePacker {
       throw invalidArgument(`${writer.argument}.payload`, problem)
     }
     this.#fields = json === undefined ? undefined : fieldsOf(json, writer)
-    if (declared === undefined) this.#applyOption(option as EncryptOption, plain, writer)
+    if (declared === undefined) this.#applyOption(option as EncryptOption, plain, isJson, writer)
     else this.#applyDeclaration(declared, option, plain, writer)
     this.#packer.raw(this.#except === undefined ? TYPE_BYTES : JSON_TYPE_BYTES)
     return kind
@@ -186,17 +189,22 @@ export class EnvelopePacker {
     this.#subject = subject as string
   }
 
-  #applyOption({ except }: EncryptOption, plain: PlainEvent, event: NamedEvent): void {
+  #applyOption(
+    { except }: EncryptOption,
+    { fact }: PlainEvent,
+    isJson: boolean,
+    event: NamedEvent,
+  ): void {
     this.#except = except
     this.#indexTags = undefined
-    this.#contested = undefined
-    const fields = this.#fields
-    if (fields === undefined) return
+    this.#records = undefined
+    if (!isJson) return
+    const fields = this.#fields ?? []
     if (except !== undefined)
       refuseMistypedNames(except, except, fields, () => `${event.argument}.encrypt.except`, false)
-    if (!this.conditions.asksForFields) return
-    const encrypted = fields.filter(({ name }) => !except?.includes(name))
-    this.conditions.refuseUnmatchable(plain, encrypted)
+    const undeclared = [fact, except ?? []] as const
+    this.conditions.refuseUnmatchable(...undeclared)
+    if (!this.#declarations.history.accountsFor(undeclared)) this.#records = [{ undeclared }]
   }
 
   #applyDeclaration(
@@ -223,7 +231,9 @@ export class EnvelopePacker {
     const contested = this.#declarations.contested
       .get(plain.fact)
       ?.filter((name) => fields.some((field) => field.name === name))
-    this.#contested = contested?.length ? contested : undefined
+    this.#records = contested?.length
+      ? contested.map((name) => ({ contested: [plain.fact, name] }))
+      : undefined
     this.#except = except.length === 0 ? undefined : except
     const { index } = this.#declarations.personal as PersonalData
     this.#indexTags = indexTagsOf(declared, fields, index, event)
@@ -277,7 +287,7 @@ export class EnvelopePacker {
     }
     const subject = this.#subject
     const owner = this.#owner
-    const contested = this.#contested
+    const records = this.#records
     const envelope = {
       entity,
       fact,
@@ -287,9 +297,9 @@ export class EnvelopePacker {
       textEnd,
       eventAt,
       owner,
-      contested,
+      records,
     }
-    if (contested === undefined && this.#key?.isUsable) this.#encrypt(envelope, this.#key)
+    if (records === undefined && this.#key?.isUsable) this.#encrypt(envelope, this.#key)
     else this.#pending.push(envelope)
     return packer.at - start
   }
@@ -339,8 +349,8 @@ export class EnvelopePacker {
     } catch (error) {
       failure = error
     }
-    const unrecorded = await this.#recordContested(
-      wanted.filter(({ subject, contested }) => contested && keys?.get(subject)?.isUsable),
+    const unrecorded = await this.#record(
+      wanted.filter(({ subject, records }) => records && keys?.get(subject)?.isUsable),
     )
     for (const envelope of this.#pending.splice(0)) {
       const key = keys?.get(envelope.subject)
@@ -350,17 +360,19 @@ export class EnvelopePacker {
     }
   }
 
-  /** Returns the errors of the envelopes whose contested fields could not be recorded. */
-  async #recordContested(
-    envelopes: readonly PendingEnvelope[],
-  ): Promise<Map<PendingEnvelope, unknown>> {
+  /** Returns the errors of the envelopes whose records could not be written. */
+  async #record(envelopes: readonly PendingEnvelope[]): Promise<Map<PendingEnvelope, unknown>> {
+    const { onContested, onUndeclared } = this.#declarations
     const records = new Map<string, Promise<void> | undefined>()
     const errors = new Map<PendingEnvelope, unknown>()
     for (const envelope of envelopes)
-      for (const field of envelope.contested ?? []) {
-        const key = `${envelope.fact}\0${field}`
+      for (const one of envelope.records ?? []) {
+        const key = stringifyJson(one)
         if (!records.has(key))
-          records.set(key, this.#declarations.onContested?.([envelope.fact, field]))
+          records.set(
+            key,
+            'contested' in one ? onContested?.(one.contested) : onUndeclared?.(one.undeclared),
+          )
         await records.get(key)?.catch((error: unknown) => errors.set(envelope, error))
       }
     return errors

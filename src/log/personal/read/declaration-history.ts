@@ -27,6 +27,9 @@ interface FactHistory {
 
 export type FactField = readonly [fact: string, field: string]
 
+/** The fields that all of some envelopes leave clear. They may have any other field encrypted. */
+export type ClearFields = readonly [fact: string, fields: readonly string[]]
+
 /** What a process has learnt about fields in `except`, by reading the stored events or by appending one. */
 export interface FieldFindings {
   /** Stored events have them encrypted. */
@@ -43,7 +46,7 @@ export interface FieldFindings {
   readonly outdated?: readonly FactField[]
 }
 
-/** What the store may keep in the clear. */
+/** What the store knows of facts that are not personal. */
 interface ClearRecord {
   /** Every fact that a process has declared as clear. A declaration as personal takes precedence. */
   readonly clear?: readonly string[] | undefined
@@ -51,7 +54,13 @@ interface ClearRecord {
   readonly stored?: StoredInClear | undefined
   /** Set in place of a history that may have been lost with the state log. */
   readonly isLost?: true | undefined
+  /** The facts that have envelopes which follow no declaration, as those of the option `encrypt`. */
+  readonly undeclared?: readonly ClearFields[] | undefined
+  /** Set once `undeclared` accounts for the events that were stored before a release recorded them. */
+  readonly isSurveyed?: true | undefined
 }
+
+type OtherFacts = Pick<DeclarationHistory, keyof ClearRecord>
 
 export const LOST_HISTORY = '{"revision":1,"isLost":true}'
 
@@ -76,6 +85,8 @@ export class DeclarationHistory {
   readonly clear: readonly string[]
   readonly stored: StoredInClear | undefined
   readonly isLost: boolean
+  readonly undeclared: ReadonlyMap<string, readonly string[]>
+  readonly isSurveyed: boolean
   /** What a process without a declaration of its own may store in the clear. */
   readonly clearData: ClearData | undefined
   readonly #revision: number
@@ -92,6 +103,8 @@ export class DeclarationHistory {
       clear = [],
       stored,
       isLost = false,
+      undeclared = [],
+      isSurveyed = false,
     } = (text === '' ? {} : parseJson(text)) as ClearRecord & {
       revision?: number
       tracked?: FactField[]
@@ -111,6 +124,8 @@ export class DeclarationHistory {
     this.clear = clear
     this.stored = stored
     this.isLost = isLost
+    this.undeclared = new Map(undeclared)
+    this.isSurveyed = isSurveyed
     this.clearData = this.clearDataFor(this.inForce, [], undefined)
   }
 
@@ -254,6 +269,9 @@ export class DeclarationHistory {
         return [fact, { ...next, ...(retired && { retired: retired - forgotten }) }]
       }),
       [...this.#tracked, ...dropped],
+      this.checkEpoch,
+      // The check of a new declaration covers these envelopes too.
+      { undeclared: this.#undeclaredWithout([...declarations.keys()]) },
     )
   }
 
@@ -292,10 +310,42 @@ export class DeclarationHistory {
     })
   }
 
+  /** Whether filters already expect envelopes of a fact that is not personal, with only these fields clear. */
+  accountsFor([fact, fields]: ClearFields): boolean {
+    return this.undeclared.get(fact)?.every((name) => fields.includes(name)) === true
+  }
+
+  /**
+   * Adds envelopes that follow no declaration. If their fact has been declared meanwhile, the clear fields that they
+   * lack are checked again instead.
+   */
+  withUndeclared(envelopes: readonly ClearFields[], isSurvey = false): DeclarationHistory {
+    const undeclared = new Map(this.undeclared)
+    const outdated: FactField[] = []
+    for (const [fact, fields] of envelopes) {
+      const declared = this.inForce.get(fact)
+      const known = declared?.except ?? undeclared.get(fact) ?? fields
+      const kept = known.filter((name) => fields.includes(name))
+      if (declared === undefined) undeclared.set(fact, kept)
+      else for (const name of known) if (!kept.includes(name)) outdated.push([fact, name])
+    }
+    const isSurveyed = this.isSurveyed || isSurvey
+    return this.#with([], this.#tracked, this.checkEpoch, { undeclared, isSurveyed }).withFindings({
+      outdated,
+    })
+  }
+
+  #undeclaredWithout(facts: readonly string[]): OtherFacts['undeclared'] {
+    return new Map([...this.undeclared].filter(([fact]) => !facts.includes(fact)))
+  }
+
   ending(fact: string, hasEnvelopes: boolean): DeclarationHistory {
+    const current = hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES
     return this.#with(
-      [[fact, { current: hasEnvelopes ? ENDED : ENDED_WITHOUT_ENVELOPES }]],
+      this.#facts.has(fact) ? [[fact, { current }]] : [],
       this.#tracked.filter(([one]) => one !== fact),
+      this.checkEpoch,
+      { undeclared: this.#undeclaredWithout(hasEnvelopes ? [] : [fact]) },
     )
   }
 
@@ -303,8 +353,9 @@ export class DeclarationHistory {
     given: readonly [string, Partial<FactHistory>][],
     fields: readonly FactField[],
     checkEpoch = this.checkEpoch,
-    { clear, stored, isLost }: Pick<DeclarationHistory, 'clear' | 'stored' | 'isLost'> = this,
+    others: Partial<OtherFacts> = {},
   ): DeclarationHistory {
+    const { clear, stored, isLost, undeclared, isSurveyed } = { ...(this as OtherFacts), ...others }
     const tracked = [...new Map(fields.map((one) => [stringifyJson(one), one])).values()]
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
@@ -314,7 +365,12 @@ export class DeclarationHistory {
     // Without a personal fact, anything may be stored, so the next declaration has to search again.
     const kept = facts.some(([, { current = ENDED }]) => current >= 0) ? stored : undefined
     const before = [this.#tracked, this.checkEpoch, this.clear, this.stored, this.isLost]
-    if (isSame && isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before)) return this
+    if (
+      isSame &&
+      isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before) &&
+      isDeepStrictEqual([undeclared, isSurveyed], [this.undeclared, this.isSurveyed])
+    )
+      return this
     return new DeclarationHistory(
       stringifyJson({
         revision: this.#revision + 1,
@@ -324,6 +380,8 @@ export class DeclarationHistory {
         ...(clear.length > 0 && { clear }),
         ...(kept && { stored: kept }),
         ...(isLost && { isLost }),
+        ...(undeclared.size > 0 && { undeclared: [...undeclared] }),
+        ...(isSurveyed && { isSurveyed }),
       }),
     )
   }

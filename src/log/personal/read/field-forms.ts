@@ -37,6 +37,11 @@ export function fieldForms(
   for (const fact of history.facts)
     if (!facts.has(fact) && history.mayHaveEnvelopes(fact))
       forms.set(fact, formsOfEnded(history, fact))
+  for (const [fact, clear] of history.undeclared) {
+    const formOf = forms.get(fact) ?? (() => 'clear')
+    if (!facts.has(fact))
+      forms.set(fact, (field, trusts) => (clear.includes(field) ? formOf(field, trusts) : 'mixed'))
+  }
   return forms
 }
 

@@ -7,8 +7,8 @@ import type { CheckedFilter } from '../../read/checked-filter.js'
 import { type Conversion, refuseWrittenFields } from '../../read/conversion.js'
 import { withFormerNames } from '../../read/renames.js'
 import type { ClearData, StoredInClear } from './clear-data.js'
-import { DeclarationHistory, type FactField } from './declaration-history.js'
-import { clearNames, type Declarations, type DeclaredFact, namesOf } from './declarations.js'
+import { type ClearFields, DeclarationHistory, type FactField } from './declaration-history.js'
+import { clearNames, type Declarations } from './declarations.js'
 import { type BlindIndex, PersonalData } from './personal-data.js'
 
 const POLL_MS = 20
@@ -43,8 +43,8 @@ export class KnownDeclarations {
    * promise, and is refused if the promise rejects.
    */
   onContested: ((found: FactField) => Promise<void>) | undefined
-  /** For each running import, the clear fields that its envelopes have lacked, by fact. */
-  readonly imports = new Set<Map<string, Set<string>>>()
+  /** Like `onContested`, for the first envelope of a fact that is not personal. */
+  onUndeclared: ((found: ClearFields) => Promise<void>) | undefined
   /** Who checks the stored events for unchecked fields. `failed` means that this process's last attempt has failed. */
   checker: 'others' | 'self' | 'failed' = 'others'
   isClosing = false
@@ -94,18 +94,6 @@ export class KnownDeclarations {
       this.#update()
     }
     for (const listener of this.#listeners) listener()
-  }
-
-  /** Notes an envelope that is appended as it is. It may have encrypted any clear field that is not among `present`. */
-  noteCopy(fact: string, declared: DeclaredFact, present: readonly string[]): void {
-    this.hasCopiedEnvelopes = true
-    for (const field of declared.except) {
-      const names = namesOf(declared, field)
-      if (names.some((name) => present.includes(name))) continue
-      for (const absent of this.imports)
-        for (const name of names)
-          absent.set(fact, (absent.get(fact) ?? new Set<string>()).add(name))
-    }
   }
 
   /** Calls back when the history has changed, or comes from another writer. Returns a function that unsubscribes. */
@@ -172,7 +160,7 @@ export class KnownDeclarations {
         searched.find((one) => !searchable.includes(one)) ??
         this.personal?.encryptedFieldOf(filters)
       if (field === undefined) return
-      const problem = `would miss events, because they have '${field}' encrypted, and the declaration of personal data does not make it searchable for this reader. Test the field in your code instead`
+      const problem = `would miss events, because they have '${field}' encrypted, and the declaration of personal data does not make it searchable for this reader. Name only other facts in the filter, or test the field in your code`
       onOutdated(invalidArgument('filter', problem))
     }
     check()

@@ -58,8 +58,8 @@ export function mixedRefused({ path, events }: MixedField, position?: number): E
   return invalidArgument(
     path,
     position === undefined
-      ? `may miss '${fact}' events, because a version of their declaration encrypts that field. Only queries and deletions can check that. Test the field in your code instead, or name only other facts in the filter`
-      : `may miss '${fact}' events such as the one at position ${position}, whose encrypted part may have that field. Narrow the filter or its positions, or test the field in your code`,
+      ? `may miss '${fact}' events, because the option encrypt or a version of their declaration may have encrypted that field. Only queries and deletions can check that. Name only other facts in the filter, as in fact: ['paid'], or test the field in your code`
+      : `may miss '${fact}' events such as the one at position ${position}, whose encrypted part may have that field. Name only other facts in the filter, narrow its positions, or test the field in your code`,
   )
 }
 

@@ -5,7 +5,6 @@
 import { isRecord } from '../../../base/describe.js'
 import { invalidArgument, keyError } from '../../../base/errors.js'
 import { ENTRY_PREFIX } from '../../../base/index-tags.js'
-import { isFirstWarningOf, warn } from '../../../base/warnings.js'
 import type { ExactNumber, JsonMatch, RecordedEvent, Scalar } from '../../../types/index.js'
 import { isLongNumber } from '../../codec/exact-numbers.js'
 import { memberPath } from '../../codec/json.js'
@@ -84,6 +83,7 @@ export class PersonalData {
     this.#isAllChecked = history.unchecked.length === 0
     for (const fact of this.#forms.keys()) {
       const declared = this.facts.get(fact)
+      if (declared === undefined && history.versionsOf(fact).length === 0) continue
       const newest = declared
         ? history.tightened(fact, own.get(fact) ?? declared)
         : history.newestOf(fact)
@@ -172,18 +172,7 @@ export class PersonalData {
     return facts?.every(isSearchable) === true
   }
 
-  /**
-   * Whether a filter on a field that `fact` encrypts may be meant for other facts only. That is assumed if the filter
-   * names no facts and only another program declares `fact`, whose declaration must not break this program's filters.
-   */
-  #mayMeanOthers(filter: CheckedFilter, fact: string): boolean {
-    return filter.fact === undefined && !this.own.has(fact)
-  }
-
-  /**
-   * Groups the declared facts that a filter admits by the form of a field. A fact for which `stopEncrypting()` was
-   * called counts only if the filter has a `fact` member.
-   */
+  /** Groups the facts that a filter admits, and that may have envelopes, by the form of a field. */
   #factsByForm(filter: CheckedFilter, field: string, trustsNewest: boolean) {
     const facts: Record<FieldForm, string[]> = {
       clear: [],
@@ -193,44 +182,22 @@ export class PersonalData {
       encrypted: [],
     }
     for (const [fact, formOf] of this.#forms)
-      if (admitsFact(filter, fact) && (filter.fact !== undefined || this.facts.has(fact)))
-        facts[formOf(field, trustsNewest)].push(fact)
+      if (admitsFact(filter, fact)) facts[formOf(field, trustsNewest)].push(fact)
     return facts
-  }
-
-  /** Warns if a filter without `fact` tests a field that the events of some fact may have encrypted. */
-  #warnOfUnnamed(filter: CheckedFilter, field: string, what: string): void {
-    if (filter.fact !== undefined) return
-    const hides = ([fact, formOf]: readonly [string, FormOf]) =>
-      formOf(field, false) === (this.facts.has(fact) ? 'encrypted' : 'mixed')
-    const [fact] = [...this.#forms].find(hides) ?? []
-    if (fact !== undefined)
-      this.warnOfEncrypted(fact, what, 'If you mean other facts, name them in the filter.')
   }
 
   /**
    * Checks filters that were saved or started under an earlier declaration. Returns a field on which they would miss
-   * events, because the field is encrypted. If a filter may be meant for other facts, this only warns.
+   * events, because the field is encrypted.
    */
   encryptedFieldOf(filters: readonly CheckedFilter[]): string | undefined {
     for (const filter of filters) {
       for (const field of Object.keys(filter.payload ?? {})) {
         const { mixed, searchable, encrypted } = this.#factsByForm(filter, field, true)
-        if (mixed.length > 0 || searchable.length > 0) return field
-        if (encrypted.length > 0 && filter.fact !== undefined) return field
-        this.#warnOfUnnamed(filter, field, `A filter on '${field}'`)
+        if (mixed.length + searchable.length + encrypted.length > 0) return field
       }
     }
     return undefined
-  }
-
-  /** Warns once for each fact and advice. */
-  warnOfEncrypted(fact: string, what: string, advice: string): void {
-    if (!isFirstWarningOf(this, 'encrypted', fact + advice)) return
-    warn(
-      'TETRALOG_FIELD_ENCRYPTED',
-      `${what} does not reach the '${fact}' events in which that field is encrypted. ${advice}`,
-    )
   }
 
   #blind(filter: CheckedFilter, argument: string, mixed?: OnMixed): CheckedFilter[] {
@@ -248,23 +215,24 @@ export class PersonalData {
         searches.push(valuesOf(wanted, path).map((value) => this.index.entryOf(field, value)))
         continue
       }
-      const isMeant = (fact: string) => !this.#mayMeanOthers(filter, fact)
-      if (facts.searchable.length > 0 || facts.encrypted.some(isMeant))
+      // A query that names no facts works for as long as it meets none that another program has declared.
+      const canCheck = (fact: string) =>
+        Array.isArray(mixed) && filter.fact === undefined && !this.own.has(fact)
+      if (facts.searchable.length > 0 || !facts.encrypted.every(canCheck))
         throw invalidArgument(path, whyUnsearchable(filter, facts))
       const useIn = (fact: string) => ({
         field,
         path,
         events: { ...others, fact: [fact] as const },
       })
-      for (const fact of facts.mixed) {
+      for (const fact of [...facts.mixed, ...facts.encrypted]) {
         if (!Array.isArray(mixed)) throw mixedRefused(useIn(fact))
         mixed.push(useIn(fact))
       }
       for (const fact of facts.unchecked) {
         if (Array.isArray(mixed)) mixed.push(useIn(fact))
-        else if (mixed !== 'waits' && isMeant(fact)) throw uncheckedRefused(useIn(fact))
+        else if (mixed !== 'waits') throw uncheckedRefused(useIn(fact))
       }
-      this.#warnOfUnnamed(filter, field, path)
       clear.push([field, wanted])
     }
     if (searches.length === 0) return [filter]
