@@ -1,4 +1,5 @@
 // Random programs run against the store and against a plain array of events. The results must be equal.
+import { isDeepStrictEqual } from 'node:util'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type NewEvent, Store, TetralogError } from '../index.js'
@@ -130,7 +131,11 @@ class Model {
       )
       const [first] = places as [number]
       if (first >= 0 && places.every((place, i) => place === first + i)) {
-        return { position: first, duplicate: true }
+        const isSame = events.every(({ fact, payload }, i) => {
+          const earlier = this.log[first + i] as Modelled
+          return earlier.fact === fact && isDeepStrictEqual(earlier.payload, payload)
+        })
+        if (isSame) return { position: first, duplicate: true }
       }
       const stored = places.map((place) => place >= 0)
       if (stored.includes(true)) return { code: 'ERR_ID_CONFLICT', stored }

@@ -569,7 +569,8 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param events One event, or an array of up to 65,536 events and 64 MiB. Each needs an `entity` and a `fact`.
    * @param options `expect` and `unless` for optimistic concurrency, a stricter `durability`, and a `signal`.
    * @throws {TetralogError} `ERR_WRONG_EXPECTED_VERSION` or `ERR_CONDITION_FAILED` on a conflict, or `ERR_ID_CONFLICT`
-   *   if only some of the ids are stored. Also `ERR_INVALID_ARGUMENT`, `ERR_LIMIT_EXCEEDED`, `ERR_OVERLOADED`,
+   *   if only some of the ids are stored, or one is stored with another fact or payload. Also
+   *   `ERR_INVALID_ARGUMENT`, `ERR_LIMIT_EXCEEDED`, `ERR_OVERLOADED`,
    *   `ERR_ABORTED`, `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_POISONED` or `ERR_CLOSED`.
    *
    * @example

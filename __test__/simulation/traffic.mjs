@@ -45,6 +45,17 @@ export function trafficOf(store, client, { by, options }, { random, note, isOuta
     if (!hasIds || random(4) > 0) return
     const again = await store.append(events)
     assert.deepEqual([again.duplicate, again.position], [true, receipt.position])
+    const other = await store
+      .append(events.with(-1, { ...events.at(-1), payload: { by, key } }))
+      .catch((error) => {
+        if (error.code !== 'ERR_ID_CONFLICT') throw error
+        return error
+      })
+    assert.equal(
+      other.receipt?.position,
+      receipt.position,
+      'a used id with another payload is refused',
+    )
   }
 
   const append = () => Promise.all(Array.from({ length: 1 + random(8) }, appendOne))

@@ -132,11 +132,11 @@ onEachBackend((make) => {
       expect(await store.head()).toBe(7)
     })
 
-    test('are compared alone, so other fields of the retry do not count', async () => {
+    test('are compared before the expected version', async () => {
       const store = await make()
       const id = randomUUID()
       await store.append({ entity: 'a', fact: 'f', id, payload: 1 })
-      const again = await store.append({ entity: 'a', fact: 'other', id, payload: 2, expect: 9 })
+      const again = await store.append({ entity: 'a', fact: 'f', id, payload: 1, expect: 9 })
       expect(again.duplicate).toBe(true)
       expect((await store.latest('a'))?.payload).toBe(1)
     })

@@ -1,8 +1,16 @@
 // Appends of handlers, also when these run again.
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
-import type { Delivery, Fold, Receipt, RecordedEvent, Store } from '../../index.js'
+import { expect, test, vi } from 'vitest'
+import {
+  type Delivery,
+  type Fold,
+  PermanentError,
+  type Receipt,
+  type RecordedEvent,
+  RetryLater,
+  type Store,
+} from '../../index.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
@@ -13,7 +21,7 @@ type Handler = (event: RecordedEvent, delivery: Delivery) => unknown
 
 const effects = (store: Store) => store.query({ fact: 'effect' }).count()
 
-test('an append of a handler that runs again is made once, whatever it wants then', async () => {
+test('an append of a handler that runs again with the same facts is made once, whatever else it wants then', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()
   await store.append(eventsOf('a', 1))
@@ -22,7 +30,10 @@ test('an append of a handler that runs again is made once, whatever it wants the
     'c',
     { entity: 'a' },
     async (_, { append, attempt }) => {
-      const events = eventsOf(`effect ${attempt}`, attempt)
+      const events = eventsOf(`effect ${attempt}`, attempt).map((event) => ({
+        ...event,
+        fact: 'effect',
+      }))
       receipts.push(await append(events, { expect: { [`effect ${attempt}`]: 'none' } }))
       if (attempt < 3) throw new Error('after its append')
     },
@@ -36,6 +47,67 @@ test('an append of a handler that runs again is made once, whatever it wants the
     { ...first, duplicate: true },
   ])
   expect(await store.head()).toBe(1)
+})
+
+/** Appends one of the facts in each attempt, and returns the receipts. `end` is called after each append. */
+async function deciding(store: Store, facts: string[], end: (left: number) => unknown, more = {}) {
+  const receipts: Receipt[] = []
+  const handler: Handler = async (_, { append }) => {
+    receipts.push(await append({ entity: 'b', fact: facts.shift() as string }))
+    await end(facts.length)
+  }
+  const quiet = { onRetry() {}, onParked() {} }
+  const options = { ...AT_ONCE, ...quiet, ...more }
+  return { receipts, consumer: await store.consume('c', { entity: 'a' }, handler, options) }
+}
+
+const decisions = async (store: Store) =>
+  (await store.stream('b').toArray()).map(({ fact }) => fact)
+
+const failing = (error: Error) => (left: number) => left > 0 && Promise.reject(error)
+
+test.each([
+  ['an error', new Error('timeout'), {}],
+  ['RetryLater', new RetryLater(1), {}],
+  ['RetryLater in a timer', new RetryLater(1), { due: { afterMs: 0 } }],
+])('after %s, a handler may store another fact, and stores each once', async (_, error, more) => {
+  const store = await memoryStore()
+  await store.append(eventsOf('a', 1))
+  const facts = ['failed', 'failed', 'pending', 'failed', 'charged']
+  const { consumer, receipts } = await deciding(store, facts, failing(error), {
+    attempts: 9,
+    ...more,
+  })
+  await vi.waitFor(() => expect(receipts).toHaveLength(5), { timeout: 10_000 })
+  await consumer.close()
+  expect(await decisions(store)).toEqual(['failed', 'pending', 'charged'])
+  expect(receipts.map(({ version }) => version)).toEqual([0, 0, 1, 0, 2])
+})
+
+test('a dead letter may store another fact when it is retried after a restart', async () => {
+  const store = await memoryStore()
+  await store.append(eventsOf('a', 1))
+  const [facts, end] = [['failed', 'charged'], failing(new PermanentError('declined'))]
+  const { consumer } = await deciding(store, facts, end)
+  await vi.waitFor(async () => expect(await store.consumers.parked('c').count()).toBe(1))
+  await consumer.close()
+  await deciding(store, facts, end)
+  await store.consumers.retry('c')
+  await vi.waitFor(async () => expect(await decisions(store)).toEqual(['failed', 'charged']))
+})
+
+test('a decision stands if its attempt has not thrown, whatever earlier attempts did', async () => {
+  const store = await memoryStore()
+  await store.append(eventsOf('a', 1))
+  const hanging = (left: number) =>
+    left > 0 ? Promise.reject(new Error('timeout')) : new Promise(() => {})
+  const first = await deciding(store, ['failed', 'approved'], hanging)
+  await vi.waitFor(() => expect(first.receipts).toHaveLength(2))
+  await first.consumer.close({ timeoutMs: 0 })
+  const second = await deciding(store, ['rejected'], () => {})
+  await second.consumer.upTo()
+  expect(second.receipts).toEqual([{ ...first.receipts[1], duplicate: true }])
+  expect(await decisions(store)).toEqual(['failed', 'approved'])
 })
 
 test('steps are appended once each, and a second append needs one', async () => {

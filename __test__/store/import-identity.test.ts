@@ -5,7 +5,6 @@ import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
 import { type EventJson, type NewEvent, type Store, uuidFrom } from '../../index.js'
 import { memoryStore } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 
 const importLines = (store: Store, events: readonly object[]) =>
   store.import(Readable.from(events.map((event) => `${JSON.stringify(event)}\n`)))
@@ -128,7 +127,7 @@ test('an append with an id that an event of its entity got from the store is a r
   const store = await memoryStore()
   await store.append({ entity: 'order:1', fact: 'placed' })
   const id = (await store.latest('order:1'))?.id as string
-  const repeated = await store.append({ entity: 'order:1', fact: 'invoiced', id })
+  const repeated = await store.append({ entity: 'order:1', fact: 'placed', id })
   expect(repeated).toMatchObject({ duplicate: true, position: 0 })
   expect(repeated).not.toHaveProperty('deleted')
   expect((await store.append({ entity: 'invoice:1', fact: 'made', id })).duplicate).toBe(false)
@@ -172,17 +171,22 @@ test('a repetition of something deleted says so, and stores nothing', async () =
   expect(await store.query().count()).toBe(0)
 })
 
-const LEFT_OUT = 'TETRALOG_EVENTS_LEFT_OUT'
+const ID_TAKEN = 'has the same id, but another fact or payload'
 const ROW = { ...order(1), id: 1, payload: { a: 1, b: 2 } }
 
-test.each([{ fact: 'paid' }, { payload: { a: 2 } }, { clock: order(2).clock }])(
-  'a file that repeats an id with %o warns once',
+test.each([{ fact: 'paid' }, { payload: { a: 2 } }, { payload: undefined }])(
+  'an id that comes again with %o is refused, in the same file or a later one',
   async (change) => {
     const [store, other] = [await memoryStore(), { ...ROW, ...change }]
-    const warnings = await warningsOf(LEFT_OUT, async () =>
-      expect(await importLines(store, [ROW, other, other])).toEqual({ events: 1, skipped: 2 }),
-    )
-    expect(warnings).toEqual([expect.stringMatching(/on line 2, .* has the same id/)])
+    const [before, after] = [2, 3].map((id) => ({ ...ROW, id }))
+    for (const lines of [
+      [ROW, before, other, after],
+      [before, before, other, after],
+    ]) {
+      const message = expect.stringMatching(`line 3\\b.*${ID_TAKEN}`)
+      await expect(importLines(store, lines as object[])).rejects.toMatchObject({ message })
+      expect(await store.all().count()).toBe(2)
+    }
   },
 )
 
@@ -193,23 +197,21 @@ test('an event that is delivered twice is skipped quietly', async () => {
   expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 2 })
 })
 
-test('an id that a stored event of another fact has warns, even if that is deleted', async () => {
+test('an id that a deleted event of another fact has is refused until that is purged', async () => {
   const store = await memoryStore()
   await importLines(store, [ROW])
+  await store.delete(ROW.entity)
   const payments = [{ entity: ROW.entity, fact: 'paid', id: '1' }]
-  const warnings = await warningsOf(LEFT_OUT, async () => {
-    expect(await store.import(payments)).toEqual({ events: 0, skipped: 1 })
-    await store.delete(ROW.entity)
-    expect(await store.import(payments)).toEqual({ events: 0, skipped: 1, deleted: 1 })
-  })
-  expect(warnings).toEqual(Array(2).fill(expect.stringContaining('skipped event 1,')))
+  await expect(store.import(payments)).rejects.toThrow(ID_TAKEN)
+  await store.compact()
+  expect(await store.import(payments)).toEqual({ events: 0, skipped: 1, deleted: 1 })
 })
 
-test('an event without id and time warns if another file had it at the same index', async () => {
+test('an event without id and time is refused if another file had it at the same index', async () => {
   const store = await memoryStore()
   const day = (first: string) => [first, 'closed'].map((fact) => ({ entity: 'door', fact }))
   await importLines(store, day('opened'))
-  expect(await warningsOf(LEFT_OUT, () => importLines(store, day('forced')))).toEqual([
-    expect.stringMatching(/on line 2, .* neither an id nor a time/),
-  ])
+  await expect(importLines(store, day('forced'))).rejects.toThrow(
+    /line 2\b.*neither an id nor a time/,
+  )
 })

@@ -1,6 +1,7 @@
 // Defines `TetralogError`. 'tetralog/client' runs in browsers and uses this file, so it must not import from Node.js.
 import type { ErrorDetails } from '../types/errors.js'
 import { ERROR_BRAND } from './signed-formats.js'
+import { receiptOf } from './versions.js'
 
 export type { ErrorDetails }
 
@@ -100,6 +101,8 @@ export class CodedError extends Error {
     // The brand keeps the store's own text, to which a program may add personal data before it rethrows the error.
     Object.defineProperty(this, ERROR_BRAND, { value: message })
     Object.assign(this, details)
+    const { receipt } = details as Partial<ErrorDetails['ERR_ID_CONFLICT']>
+    if (receipt) Object.assign(this, { receipt: receiptOf(receipt) })
   }
 
   static override [Symbol.hasInstance](value: unknown): boolean {

@@ -15,9 +15,10 @@ import {
   syncResult,
 } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
+import { receiptOf } from '../base/versions.js'
 import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
 import { withAbortGrace } from './aborting.js'
-import { filtersFrom, receiptOf } from './decode.js'
+import { filtersFrom } from './decode.js'
 import {
   checkUuid,
   copyOf,

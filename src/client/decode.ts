@@ -5,7 +5,6 @@ import type {
   EventJson,
   EventView,
   Filter,
-  Receipt,
   RecordedEvent,
 } from '../types/index.js'
 import { errorOf, keyMissing } from './errors.js'
@@ -207,13 +206,6 @@ const LAZY_FIELDS: PropertyDescriptorMap = Object.fromEntries(
  */
 export const eventOf = (line: string, decrypt = true): RecordedEvent =>
   new ClientEvent(line, decrypt)
-
-export function receiptOf(json: Receipt): Receipt {
-  const entries = Object.entries(json.versions)
-  const toJSON = { value: (key?: string) => (key === undefined ? versions : json.versions) }
-  const versions: Receipt['versions'] = Object.defineProperty(new Map(entries), 'toJSON', toJSON)
-  return { ...json, versions }
-}
 
 /** Converts filters from their JSON form, in which clocks are hexadecimal. */
 export const filtersFrom = (filters: readonly Filter[]): Filter[] =>

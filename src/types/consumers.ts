@@ -26,7 +26,8 @@ export interface Delivery<Events extends EventType = AnyEvents> {
   readonly signal: AbortSignal
   /**
    * Appends like {@link Store.append}, but only once for this consumer, event and step. If the handler runs again, the
-   * call stores nothing, even if it passes other events, and returns the original receipt with `duplicate: true`.
+   * call stores nothing, and returns the original receipt with `duplicate: true`. If the attempt that appended has thrown,
+   * a later one may store another fact, such as `charged` after `chargeFailed`. After a crash, the first decision stands.
    *
    * @param events The events to append. They must not have ids, because the store derives those.
    * @param options The options of an append, and `step`. If a handler appends more than once, pass a different `step`

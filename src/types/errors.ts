@@ -1,4 +1,5 @@
 // The error codes and their fields.
+import type { Receipt } from './appends.js'
 import type {
   BucketReason,
   Damage,
@@ -30,6 +31,9 @@ export interface ErrorDetails {
    * Some ids of the append are already stored, but the append is not an exact repeat. For each event, `stored` says
    * whether its id is taken, and `deleted` whether the stored event has been deleted. `entity`, `id` and `index`
    * describe the first event whose id is taken.
+   *
+   * If all ids are those of one earlier append, `receipt` is the receipt of that append, and those three describe the
+   * first event that has another fact or payload.
    */
   ERR_ID_CONFLICT: {
     entity: string
@@ -37,6 +41,7 @@ export interface ErrorDetails {
     index: number
     stored: readonly boolean[]
     deleted: readonly boolean[]
+    receipt?: Receipt
   }
   /**
    * An argument is invalid, and the call did nothing. `argument` is its path, such as `events[3].payload.total`, and

@@ -178,7 +178,9 @@ export async function checkConsumers(run: ConsumerRun): Promise<void> {
   for (const checks of all) await checks.allHandledInOrder()
   for (const machine of world.programs) purging.checkPurged(machine)
   const effects = await world.check('read', async (store) =>
-    (await store.query({ fact: 'done' }).toArray()).map(({ entity }) => entity),
+    (await store.query({ fact: ['done', 'failed'] }).toArray()).map(
+      ({ entity, fact }) => `${entity} ${fact}`,
+    ),
   )
   if (new Set(effects).size < effects.length) fail("a handler's append is stored twice")
   await world.checkNoProblems()

@@ -101,6 +101,8 @@ export class ConsumerRun {
   readonly purging: Purging
   readonly #started = new Set<ModelConsumer>()
   #appended = 0
+  /** The facts that flaky handlers have stored, by position. */
+  readonly #outcomes = new Map<number, string>()
   #outages = 0
   #operator: Process | undefined
 
@@ -221,6 +223,19 @@ export class ConsumerRun {
         delivery.metOutage = false
       }
       const fails = world.isBusy && event.failures-- > 0
+      if (plan === 'flaky' && mix.shares.effect > 0) {
+        const fact = fails ? 'failed' : 'done'
+        delivery.metOutage = true
+        const receipt = await append({ entity: `effect:${position}`, fact })
+        delivery.metOutage = false
+        if (!receipt.duplicate) this.#outcomes.set(receipt.position, fact)
+        const mayStand =
+          world.faults > 0 ||
+          world.mode !== 'embedded' ||
+          deliveries.some((one) => one.signal.aborted)
+        if (!mayStand && (this.#outcomes.get(receipt.position) ?? fact) !== fact)
+          fail("a handler's append resolves without storing its fact", position)
+      }
       if (plan === 'poison' && !model.isHealed) throw new PermanentError(`poison ${secret}`)
       if (plan === 'flaky' && fails) throw new Error(`flaky ${secret}`)
       if (plan === 'later' && fails) throw new RetryLater(between(0, 700))

@@ -20,6 +20,22 @@ pub fn panicked() -> napi::Error {
     to_js(&Error::Poisoned { reason })
 }
 
+/// The receipt of a stored append, as `JSON.stringify()` writes one.
+fn earlier_receipt(position: u64, events: &[(String, u64)], is_deleted: bool) -> Value {
+    let versions: serde_json::Map<String, Value> =
+        events.iter().map(|(entity, version)| (entity.clone(), json!(version))).collect();
+    let mut receipt = json!({
+        "position": position, "lastPosition": position + events.len() as u64 - 1,
+        "version": events.first().map(|(_, version)| version),
+        "lastVersion": events.last().map(|(_, version)| version),
+        "count": events.len(), "duplicate": true, "versions": versions,
+    });
+    if let Some(fields) = receipt.as_object_mut().filter(|_| is_deleted) {
+        fields.insert("deleted".to_owned(), json!(true));
+    }
+    receipt
+}
+
 fn position(position: Option<u64>) -> Value {
     position.map_or(json!(-1), |position| json!(position))
 }
@@ -57,6 +73,11 @@ pub fn error_json(error: &Error) -> Value {
         Error::IdConflict { entity, id, index, stored, deleted } => json!({
             "entity": entity, "id": format_uuid(id), "index": index, "stored": stored,
             "deleted": deleted,
+        }),
+        Error::IdReused { id, index, position, events, deleted, .. } => json!({
+            "entity": events.get(*index as usize).map(|(entity, _)| entity), "id": format_uuid(id),
+            "index": index, "stored": vec![true; events.len()], "deleted": deleted,
+            "receipt": earlier_receipt(*position, events, deleted.contains(&true)),
         }),
         Error::InvalidArgument { argument, .. } => json!({ "argument": name_of(argument) }),
         Error::LimitExceeded { argument, limit, actual, .. } => {

@@ -1,13 +1,13 @@
 // Appends the events of an import in batches, one at a time. The next batch is prepared while the store writes.
 
-import { fromNative, TetralogError, withArgumentNamed } from '../../base/errors.js'
+import { isDeepStrictEqual } from 'node:util'
+import { fromNative, hasCode, TetralogError, withArgumentNamed } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { ExportedPayload } from '../../log/append/payload-schemas.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
-import { DoubtfulSkips, isSameEvent } from './doubtful-skips.js'
 import type { ImportOrigin } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
 import { InputError } from './json-text.js'
@@ -26,9 +26,22 @@ const UNKNOWN = 0
 const DELETED = 2
 const OTHER = 3
 
+/** An expected version that no entity has. An append with it can succeed only as a duplicate. */
+const NO_VERSION = Number.MAX_SAFE_INTEGER
+
+const ID_TAKEN =
+  'an event of this entity has the same id, but another fact or payload. Give each event an id of its own, such as the name of its table with the key of its row. To correct an earlier import, import into a new store'
+const NO_IDENTITY =
+  'this event has neither an id nor a time, and an earlier import of other events had an identical one at the same index, so it may or may not be stored. Give the events ids or times'
+
 interface BatchItem {
   readonly incoming: ImportedEvent
   readonly origin: ImportOrigin
+}
+
+/** An event with the id that it is stored under, or will get. `state` is the engine's code for that id. */
+interface FoundItem extends BatchItem {
+  readonly state: number | undefined
 }
 
 export class Importer {
@@ -46,7 +59,6 @@ export class Importer {
   #begunAt = 0
   /** The events of the current batch, by id and entity. */
   readonly #ids = new Map<string, ImportedEvent>()
-  readonly #doubtful = new DoubtfulSkips()
   #appending: Promise<void> = Promise.resolve()
 
   /** `head` is the store's newest position when the import starts. */
@@ -62,10 +74,7 @@ export class Importer {
     const key = `${event.id.toLowerCase()} ${event.entity}`
     // The store does not check for duplicate ids within one append.
     const same = this.#ids.get(key)
-    if (same !== undefined && same.scope === incoming.scope && same.fact === incoming.fact) {
-      if (!isSameEvent(same.event, event)) this.#doubtful.add('id', origin)
-      return this.#skip(false)
-    }
+    if (same !== undefined && isSameLine(same, incoming)) return this.#skip(false)
     const isFull = this.#batch.length === BATCH_EVENTS || this.#bytes + origin.size > BATCH_BYTES
     if (isFull || same !== undefined) await this.#send()
     if (this.#batch.length === 0) this.#begunAt = now()
@@ -132,14 +141,35 @@ export class Importer {
 
   /** Appends the events of a batch that are not stored yet. */
   async #append(batch: readonly BatchItem[]): Promise<void> {
-    const items = this.#checksIds ? await this.#withoutStored(batch) : batch
+    if (!this.#checksIds) return this.#appendNew(batch)
+    const items: BatchItem[] = []
+    for (let from = 0; from < batch.length; from += LOOKUP_EVENTS) {
+      const found = await this.#lookUp(batch.slice(from, from + LOOKUP_EVENTS))
+      const firstNew = found.findIndex(isNew)
+      const refusals = await Promise.all(
+        found.map((item, nth) => {
+          const followsNew = this.events + items.length > 0 || (firstNew >= 0 && nth > firstNew)
+          return isNew(item) ? undefined : this.#refusalToSkip(item, followsNew)
+        }),
+      )
+      for (const [nth, item] of found.entries()) {
+        if (refusals[nth] !== undefined) {
+          await this.#appendNew(items)
+          throw refusals[nth]
+        }
+        if (isNew(item)) items.push(item)
+        else this.#skip(item.state === DELETED)
+      }
+    }
+    return this.#appendNew(items)
+  }
+
+  /** Appends events that are probably not stored. */
+  async #appendNew(items: readonly BatchItem[]): Promise<void> {
     if (items.length === 0) return
     try {
-      const { queue } = this.#store
-      const events = items.map(({ incoming }) =>
-        queue.schemas ? forSchemas(incoming) : incoming.event,
-      )
-      const { duplicate } = await queue.append(events, undefined)
+      const events = items.map(({ incoming }) => this.#eventOf(incoming))
+      const { duplicate } = await this.#store.queue.append(events, undefined)
       if (!duplicate) {
         this.events += items.length
         return
@@ -159,50 +189,58 @@ export class Importer {
     return this.#append(items)
   }
 
-  /** Returns the events that are not stored yet, each with the id that it will get. */
-  async #withoutStored(batch: readonly BatchItem[]): Promise<BatchItem[]> {
-    const items: BatchItem[] = []
-    for (let from = 0; from < batch.length; from += LOOKUP_EVENTS) {
-      const some = batch.slice(from, from + LOOKUP_EVENTS)
-      const known = await this.#identify(
-        some.map(({ incoming }) => ({
-          ...incoming,
-          id: incoming.event.id,
-          fact: factToCompare(incoming),
-        })),
-      )
-      const unsure = some.filter(({ incoming }, nth) => needsSecondLookup(incoming, known[nth]))
-      const seconds = unsure.map(({ incoming }) => withSecondId(incoming))
-      const knownSeconds = await this.#identify(
-        seconds.map(({ event }) => ({ event, id: event.id })),
-      )
-      let next = 0
-      for (const [nth, item] of some.entries()) {
-        const second = unsure[next] === item ? next++ : -1
-        const state = knownSeconds[second] || known[nth]
-        if (state === UNKNOWN) items.push(item)
-        else if (state === OTHER)
-          items.push({ ...item, incoming: seconds[second] as ImportedEvent })
-        else {
-          this.#skip(state === DELETED)
-          const { event, secondId, isIdDerived } = item.incoming
-          if (known[nth] === OTHER && secondId === undefined) this.#doubtful.add('id', item.origin)
-          // A resumed import skips events only before its first new one.
-          else if (isIdDerived && event.clock === undefined && this.events + items.length > 0)
-            this.#doubtful.add('index', item.origin)
-        }
-      }
+  #eventOf(incoming: ImportedEvent): object {
+    return this.#store.queue.schemas ? forSchemas(incoming) : incoming.event
+  }
+
+  /** Finds out which events have an id that is stored, under either of their ids. */
+  async #lookUp(items: readonly BatchItem[]): Promise<FoundItem[]> {
+    const known = await this.#identify(items.map(({ incoming }) => incoming))
+    const unsure = items.filter(({ incoming }, nth) => needsSecondLookup(incoming, known[nth]))
+    const seconds = unsure.map(({ incoming }) => withSecondId(incoming))
+    const knownSeconds = await this.#identify(seconds.map(({ event }) => ({ event })))
+    let next = 0
+    return items.map((item, nth) => {
+      const second = unsure[next] === item ? next++ : -1
+      const state = knownSeconds[second]
+      const hasSecondId = state !== undefined && (state !== UNKNOWN || known[nth] === OTHER)
+      return hasSecondId
+        ? { ...item, incoming: seconds[second] as ImportedEvent, state }
+        : { ...item, state: known[nth] }
+    })
+  }
+
+  /**
+   * Returns the error to throw, unless an event whose id is stored is a duplicate. The store decides that as it does for
+   * any append. `followsNew` means that this import has found a new event before it.
+   */
+  async #refusalToSkip(item: BatchItem, followsNew: boolean): Promise<unknown> {
+    const { incoming, origin } = item
+    // A resumed import skips events only before its first new one.
+    const isDoubtful = incoming.isIdDerived && followsNew && incoming.event.clock === undefined
+    // A derived id is a hash of the content, and what is left of a redacted event cannot be compared.
+    if (incoming.isRedacted || (incoming.isIdDerived && !isDoubtful)) return undefined
+    try {
+      const event = this.#eventOf(incoming)
+      const { position } = await this.#store.queue.append(event, { expect: NO_VERSION })
+      // An event after the head comes from another process that is importing the same file.
+      if (isDoubtful && position <= this.#head) return origin.locate(new InputError(NO_IDENTITY))
+      return undefined
+    } catch (error) {
+      if (hasCode(error, 'ERR_ID_CONFLICT')) return origin.locate(new InputError(ID_TAKEN, 'id'))
+      if (!hasCode(error, 'ERR_OVERLOADED')) return locatedIn([item], error)?.error ?? error
+      await wait(OVERLOADED_MS)
+      return this.#refusalToSkip(item, followsNew)
     }
-    return items
   }
 
   async #identify(events: readonly Identity[]): Promise<Uint8Array> {
     try {
       return await this.#store.session.native.identify(
-        events.map(({ event, id, scope, fact }) => ({
+        events.map(({ event, scope, fact }) => ({
           // The append will reject an entity that is not a string.
           entity: typeof event.entity === 'string' ? event.entity : '\0',
-          id: uuidBytes(id),
+          id: uuidBytes(event.id),
           ...(scope !== undefined && { scope }),
           ...(fact !== undefined && { fact }),
         })),
@@ -214,42 +252,51 @@ export class Importer {
 
   /** Appends the events before the one that the store rejected, and returns the error with that event's location. */
   async #locateRejection(items: readonly BatchItem[], error: TetralogError): Promise<unknown> {
-    if (!('argument' in error)) return error
-    const [start = '', index = '0', member = ''] =
-      /^events\[(\d+)\]\.?(\w*)/.exec(error.argument) ?? []
-    const item = items[Number(index)]
-    // An error about the whole append can be located only if the append has a single event.
-    if (item === undefined || (start === '' && items.length > 1)) return error
-    await this.#append(items.slice(0, Number(index)))
-    const name = item.incoming.names?.[member] ?? member
-    const problem = withArgumentNamed(error, (argument) => name + argument.slice(start.length))
-    return item.origin.locate(new InputError(problem.replace(/\.$/, '').trimStart(), name))
+    const located = locatedIn(items, error)
+    if (located === undefined) return error
+    await this.#append(items.slice(0, located.index))
+    return located.error
   }
 }
+
+/** Finds the event that an append's error is about, and returns the error with that event's location. */
+function locatedIn(
+  items: readonly BatchItem[],
+  error: unknown,
+): { readonly index: number; readonly error: unknown } | undefined {
+  if (!(error instanceof TetralogError && 'argument' in error)) return undefined
+  const [start = '', index = '0', member = ''] =
+    /^events\[(\d+)\]\.?(\w*)/.exec(error.argument) ?? []
+  const item = items[Number(index)]
+  // An error about the whole append can be located only if the append has a single event.
+  if (item === undefined || (start === '' && items.length > 1)) return undefined
+  const name = item.incoming.names?.[member] ?? member
+  const problem = withArgumentNamed(error, (argument) => name + argument.slice(start.length))
+  const mistake = new InputError(problem.replace(/\.$/, '').trimStart(), name)
+  return { index: Number(index), error: item.origin.locate(mistake) }
+}
+
+const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
+
+/** Whether an event certainly repeats another with its id, so that the store need not be asked. */
+const isSameLine = (one: ImportedEvent, other: ImportedEvent): boolean =>
+  one.scope === other.scope &&
+  one.event.fact === other.event.fact &&
+  isDeepStrictEqual(one.event.payload, other.event.payload)
 
 function forSchemas({ event, checkpoint, isRedacted = false }: ImportedEvent): object {
   if (checkpoint === undefined) return event
   return { ...event, payload: new ExportedPayload(event.payload, isRedacted) }
 }
 
-interface Identity extends Pick<ImportedEvent, 'event' | 'scope' | 'fact'> {
-  readonly id: string
-}
+type Identity = Pick<ImportedEvent, 'event' | 'scope' | 'fact'>
 
-/** An event without a second id is skipped whatever its fact, which is compared only for the warning. */
-function factToCompare({ event, fact, secondId }: ImportedEvent): string | undefined {
-  return secondId === undefined && typeof event.fact === 'string' ? event.fact : fact
-}
-
-/**
- * Whether an event may be stored under its second id, judging by the lookup of its first. If it has none, the second
- * lookup tells whether the different event with its id is deleted.
- */
+/** Whether an event may be stored under its second id, judging by the lookup of its first. */
 function needsSecondLookup(
   { scope, fact, secondId }: ImportedEvent,
   known: number | undefined,
 ): boolean {
-  if (secondId === undefined) return known === OTHER
+  if (secondId === undefined) return false
   const isCompared = scope !== undefined || fact !== undefined
   return isCompared ? known === OTHER || known === DELETED : known === UNKNOWN
 }

@@ -2,6 +2,7 @@
 import type { ErrorData } from '../../base/error-data.js'
 import { type ErrorCode, fromNativeText, hasCode, isRefused } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
+import { newVersions } from '../../base/versions.js'
 import { OUTCOME, OUTCOME_STATUS } from '../../native/layouts.js'
 import type { Receipt } from '../../types/index.js'
 
@@ -161,19 +162,6 @@ export interface EarlierAppend {
   readonly events: readonly (readonly [entity: string, version: number])[]
   /** Whether any of the append's events is hidden. */
   readonly deleted: boolean
-}
-
-/** Creates a Map that JSON.stringify() turns into an object with its entries, instead of `{}`. */
-function newVersions(): Map<string, number> {
-  return Object.defineProperty(new Map<string, number>(), 'toJSON', versionsToJson)
-}
-
-// Defined on each map and not enumerable, so that receipts equal plain objects with plain maps.
-const versionsToJson: PropertyDescriptor & ThisType<ReadonlyMap<string, number>> = {
-  value(key?: string) {
-    // Test runners call toJSON() without a key when they print a value, and should see the Map itself.
-    return key === undefined ? this : Object.fromEntries(this)
-  },
 }
 
 /**

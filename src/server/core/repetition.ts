@@ -1,5 +1,7 @@
-// Checks whether an append that the store reports as a duplicate really has the same events. The store compares only their ids.
+// Checks whether an append that the store reports as a duplicate really has the same events. The store compares only
+// their ids, facts and payloads, and under an idempotency key nothing.
 
+import { TetralogError } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import { jsonLine } from '../../features/transfer/format.js'
 import { withoutSpaces } from '../../features/transfer/json-text.js'
@@ -10,11 +12,31 @@ import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { contextOf, type Store } from '../../store.js'
-import type { Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
+import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { outputsOf } from './schema-outputs.js'
 
 /** What typed languages send for an id that is not set: the nil UUID, or the number 0. */
 const ZERO_IDS: readonly unknown[] = [NIL_UUID, uuidFrom('0')]
+
+/** Appends as KurrentDB and EventfoldDB do, for which the ids alone make an append a duplicate. */
+export async function appendByIds(
+  store: Store,
+  events: readonly NewEvent[],
+  options: AppendOptions,
+): Promise<Receipt> {
+  try {
+    return await store.append(events, options)
+  } catch (error) {
+    const first = firstReceiptIn(error)
+    if (first === undefined) throw error
+    const { durability } = contextOf(store, 'append').queue
+    return durability?.appliesToAppend(options) ? durability.after(() => first) : first
+  }
+}
+
+/** Returns the receipt of the earlier append, if an error says that it has the same ids but other content. */
+export const firstReceiptIn = (error: unknown): Receipt | undefined =>
+  error instanceof TetralogError && error.code === 'ERR_ID_CONFLICT' ? error.receipt : undefined
 
 /**
  * Finds an event whose id was probably never set, and which made the store mistake a new append for a duplicate. Returns its

@@ -6,7 +6,7 @@ import { isJson } from '../../features/transfer/json-scanner.js'
 import { JsonText } from '../../log/codec/json.js'
 import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
-import { indexOfUnsetId } from '../core/repetition.js'
+import { appendByIds, indexOfUnsetId } from '../core/repetition.js'
 import { noteAppend } from '../core/unvalidated.js'
 import type { GrpcExchange } from '../grpc/exchange.js'
 import { ProtoWriter } from '../grpc/protobuf.js'
@@ -62,7 +62,7 @@ async function appendEvents(
   expect: EventfoldExpectation,
 ): Promise<Receipt> {
   noteAppend()
-  const receipt = await store.append(events, { expect })
+  const receipt = await appendByIds(store, events, { expect })
   const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
   if (unset < 0) return receipt
   throw invalid(
@@ -112,7 +112,7 @@ async function earlierReceipt(
 ): Promise<Receipt> {
   try {
     const sameIds = events.map(({ id }) => ({ entity, id, fact: 'refused' }))
-    return await store.append(sameIds, { expect: Number.MAX_SAFE_INTEGER })
+    return await appendByIds(store, sameIds, { expect: Number.MAX_SAFE_INTEGER })
   } catch (error) {
     if (!(error instanceof TetralogError) || error.code !== 'ERR_WRONG_EXPECTED_VERSION')
       throw fault

@@ -10,10 +10,10 @@ import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
-import { indexOfUnsetId, isRepetition } from '../core/repetition.js'
+import { isRepetition } from '../core/repetition.js'
 import { noteAppend } from '../core/unvalidated.js'
 import { type AppendBody, readPosted } from './bodies.js'
-import { hasCloudEvents, readCloudEvents, withIdsBySource } from './cloud-events.js'
+import { appendBySource, hasCloudEvents, readCloudEvents } from './cloud-events.js'
 import { admittedConditions } from './conditions.js'
 import { asFailedPrecondition, etagAfter, expectedByHeaders } from './entity-tags.js'
 import { guardedAppender } from './guards.js'
@@ -45,13 +45,11 @@ export async function appendEvents(call: HttpCall): Promise<void> {
     )
   const options = { expect, unless, durability: body.durability } as AppendOptions
   try {
-    let receipt = await (key === undefined
-      ? (guardedAppender(call)?.queue.append(events, options) ?? store.append(events, options))
-      : appendWithKey(store, key, events, options))
-    if (receipt.duplicate && key === undefined) await refuseUnsetId(store, events, receipt)
-    const others =
-      receipt.duplicate && incoming && (await withIdsBySource(store, incoming, receipt))
-    if (others) receipt = await store.append(others, options)
+    const append = () =>
+      key === undefined
+        ? (guardedAppender(call)?.queue.append(events, options) ?? store.append(events, options))
+        : appendWithKey(store, key, events, options)
+    const receipt = await (incoming ? appendBySource(store, incoming, options, append) : append())
     sendReceipt(call, receipt, '')
   } catch (error) {
     throw inHeaders === undefined ? error : asFailedPrecondition(error)
@@ -89,18 +87,6 @@ function keyOf(header: string | string[] | undefined): string | undefined {
   const key = String(header).replace(/^"(.*)"$/, '$1')
   if (key.length > 0 && key.length <= MAX_KEY_LENGTH) return key
   throw invalidArgument(KEY, `must have 1 to ${MAX_KEY_LENGTH} characters, like a UUID`)
-}
-
-async function refuseUnsetId(
-  store: Store,
-  events: readonly NewEvent[],
-  duplicate: Receipt,
-): Promise<void> {
-  const index = await indexOfUnsetId(store, events, duplicate)
-  if (index < 0) return
-  const argument = `events[${index}].id`
-  const detail = `${argument} is zero, like that of another event of its entity: give each event its own id, or none.`
-  throw new HttpError(409, 'ERR_ID_CONFLICT', detail, { argument, index })
 }
 
 async function appendWithKey(

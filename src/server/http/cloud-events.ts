@@ -13,8 +13,9 @@ import { kindOf } from '../../log/codec/payload.js'
 import { storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Store } from '../../store.js'
-import type { NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
+import type { AppendOptions, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
+import { firstReceiptIn } from '../core/repetition.js'
 import { isNested, readEach } from './bodies.js'
 import { readText } from './body-text.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
@@ -134,11 +135,21 @@ export function binaryOf(event: RecordedEvent): { headers: Record<string, string
   return { headers, body: Buffer.from(buffer, byteOffset, length) }
 }
 
-/**
- * A CloudEvent's id is unique only within its source. If apparent duplicates came from other sources, returns the events with
- * ids that include the source.
- */
-export async function withIdsBySource(
+/** Runs `append`. A CloudEvent's id is unique only within its source, so if another source has used it, it gets a new one. */
+export async function appendBySource(
+  store: Store,
+  incoming: readonly ImportedEvent[],
+  options: AppendOptions,
+  append: () => Promise<Receipt>,
+): Promise<Receipt> {
+  const appending = append()
+  const receipt = await appending.catch(firstReceiptIn)
+  const others = receipt?.duplicate && (await withIdsBySource(store, incoming, receipt))
+  return others ? store.append(others, options) : appending
+}
+
+/** If the stored events came from other sources, returns the events with ids that include the source. */
+async function withIdsBySource(
   store: Store,
   incoming: readonly ImportedEvent[],
   { position, lastPosition }: Receipt,

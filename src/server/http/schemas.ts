@@ -50,7 +50,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       'id?': {
         type: ['string', 'integer', 'null'],
         description:
-          'A UUID, or a text of which one is made. The same ids are stored once. The nil UUID counts as no id.',
+          'A UUID, or a text of which one is made. A repeat is stored once, and another fact or payload under that id is refused. The nil UUID counts as no id.',
       },
       'occurredAt?': about(orNull(TIME), 'When it happened. Default: now.'),
       'clock?': about(orNull(TEXT), 'The same as a time, or as bytes in hexadecimal.'),

@@ -168,6 +168,28 @@ pub enum Error {
         /// For each event of the append, whether readers do not see the stored one any more.
         deleted: Vec<bool>,
     },
+    /// The ids of an append are those of an earlier one, but an event has other content.
+    #[error(
+        "events[{index}] has the id {}, which its entity already has at position {} with another \
+         {field}; nothing was written: give each event an id of its own, such as \
+         uuidFrom(`${{fact}}:${{key}}`), and repeat an append only with the same payload",
+        format_uuid(id),
+        position + u64::from(*index)
+    )]
+    IdReused {
+        /// The id of the first event that differs.
+        id: [u8; 16],
+        /// Index of that event in the append.
+        index: u32,
+        /// What differs: `fact` or `payload`.
+        field: &'static str,
+        /// The position of the earlier append.
+        position: u64,
+        /// The entity and version of each of its events.
+        events: Vec<(String, u64)>,
+        /// For each of them, whether readers do not see it any more.
+        deleted: Vec<bool>,
+    },
     /// An argument that is invalid in any state of the store.
     #[error("{argument} {reason}")]
     InvalidArgument {
@@ -386,7 +408,7 @@ impl Error {
         match self {
             Self::WrongExpectedVersion { .. } => "ERR_WRONG_EXPECTED_VERSION",
             Self::ConditionFailed { .. } => "ERR_CONDITION_FAILED",
-            Self::IdConflict { .. } => "ERR_ID_CONFLICT",
+            Self::IdConflict { .. } | Self::IdReused { .. } => "ERR_ID_CONFLICT",
             Self::InvalidArgument { .. } => "ERR_INVALID_ARGUMENT",
             Self::LimitExceeded { .. } => "ERR_LIMIT_EXCEEDED",
             Self::PositionAhead { .. } => "ERR_POSITION_AHEAD",

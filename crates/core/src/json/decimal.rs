@@ -41,6 +41,11 @@ impl Decimal {
         number.exponent = number.exponent.saturating_add(exponent_of(rest.as_slice()));
         number
     }
+
+    /// Returns whether it is negative, its exponent and its digits.
+    pub(super) fn into_parts(self) -> (bool, i64, SmallVec<[u8; 24]>) {
+        (self.is_negative, self.exponent, self.digits)
+    }
 }
 
 fn exponent_of(text: &[u8]) -> i64 {

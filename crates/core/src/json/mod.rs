@@ -3,15 +3,18 @@
 //!
 //! Validity and equality follow `JSON.parse`, so a filter agrees with what a JavaScript program
 //! sees when it reads the event. `scanner` tokenises the bytes, `matching` evaluates filters,
-//! `values` extracts values for declared indexes, and `members` removes redacted members.
+//! `values` extracts values for declared indexes, `members` removes redacted members, and `equality`
+//! compares the payloads of a repeated append.
 
 mod decimal;
+mod equality;
 mod matching;
 mod members;
 mod scanner;
 mod text;
 mod values;
 
+pub(crate) use equality::is_same_value;
 pub use matching::JsonMatch;
 pub(crate) use members::without_members;
 pub(crate) use values::{Scalar, each_value};

@@ -3,9 +3,12 @@
 use super::found::RecordPrefix;
 use super::view::View;
 use crate::error::Result;
+use crate::event::NewEvent;
 use crate::format::record::KeptContent;
 use crate::fs::borrowing;
 use crate::index::Part;
+use crate::json::{is_json, is_same_value};
+use crate::segment::is_envelope;
 
 /// Identifies an event that is being imported, to check whether the store already has it.
 #[derive(Debug, Clone, Default)]
@@ -67,6 +70,36 @@ impl View {
             (false, true) => IdentityMatch::Hidden,
             (false, false) => IdentityMatch::Seen,
         })
+    }
+
+    /// Returns `fact` or `payload` if a new event differs in that from the one at a position. What
+    /// was purged or redacted counts as equal, and so does an encrypted payload, which only a
+    /// process with the keys can compare.
+    pub(crate) fn difference(
+        &self,
+        position: u64,
+        event: &NewEvent<'_>,
+    ) -> Result<Option<&'static str>> {
+        let difference = self.with_record_left(position, |segment, record| {
+            if record.kept == KeptContent::RetainedRecord {
+                return Ok(None);
+            }
+            if segment.string(record.fact)? != event.fact {
+                return Ok(Some("fact"));
+            }
+            let (stored, given) = (segment.string(record.content_type)?, event.content_type);
+            let is_redacted = record.kept == KeptContent::Redacted || self.redacts(position);
+            if is_redacted || is_envelope(&stored) || is_envelope(given) {
+                return Ok(None);
+            }
+            let is_same = match (is_json(&stored), is_json(given)) {
+                (true, true) => is_same_value(record.payload, event.payload),
+                (false, false) => record.payload == event.payload,
+                _ => false,
+            };
+            Ok((!is_same).then_some("payload"))
+        })?;
+        Ok(difference.flatten())
     }
 
     /// Finds the position of an entity's event by its generated id. Such ids are not indexed, but

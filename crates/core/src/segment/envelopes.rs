@@ -17,6 +17,11 @@ const ENVELOPE_TYPES: [&[u8]; 2] =
 /// The value of `plain_end` in a segment that may have encrypted events.
 const HAS_ENVELOPES: u64 = u64::MAX;
 
+/// Whether a content type is that of an encrypted payload.
+pub(crate) fn is_envelope(content_type: &str) -> bool {
+    ENVELOPE_TYPES.contains(&content_type.as_bytes())
+}
+
 impl Segment {
     /// Notes whether a frame of this segment, or of its copy, defines the content type of an envelope.
     pub(crate) fn note_envelopes(&self, frame: &Frame<'_>) {

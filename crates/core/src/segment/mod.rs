@@ -36,6 +36,7 @@ use crate::limits::{ENTITY_MAX_BYTES, FRAME_MAX_BYTES};
 
 pub(crate) use blank::{LOOK_BYTES, holds_bytes, is_spare, is_unallocated};
 pub(crate) use cold::Outline;
+pub(crate) use envelopes::is_envelope;
 use file::OpenFile;
 use form::Form;
 pub(crate) use header::{FIELDS_LEN, HEADER_PAGE, HeaderPage, SegmentHeader};

@@ -164,7 +164,7 @@ impl Sequencer {
         Ok(IdSearch::Duplicate(receipt(append, first, versions, false)))
     }
 
-    /// Searches for an earlier append with the same ids.
+    /// Searches for an earlier append with the same ids. Fails if its facts or payloads differ.
     fn find_duplicate(&mut self, append: &Append<'_>, view: &View) -> Result<IdSearch> {
         let written = view.cut(self.group.base);
         let mut found = Vec::with_capacity(append.events.len());
@@ -197,6 +197,18 @@ impl Sequencer {
         let versions = (first..first + found.len() as u64)
             .map(|position| written.version_with_id(position))
             .collect::<Result<Vec<u64>>>()?;
+        for ((index, event), position) in (0..).zip(&append.events).zip(first..) {
+            let Some(field) = written.difference(position, event)? else { continue };
+            let entities = append.events.iter().map(|event| event.entity.to_owned());
+            return Err(Error::IdReused {
+                id: event.id.unwrap_or_default(),
+                index,
+                field,
+                position: first,
+                events: entities.zip(versions).collect(),
+                deleted: found.iter().map(|found| found.is_some_and(is_deleted)).collect(),
+            });
+        }
         let deleted = found.iter().flatten().any(|position| is_deleted(*position));
         Ok(IdSearch::Duplicate(Receipt { deleted, ..receipt(append, first, versions, true) }))
     }

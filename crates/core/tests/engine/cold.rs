@@ -204,8 +204,9 @@ fn a_failure_of_any_request_fails_its_call_and_leaves_no_trace() {
     let works: [Work; 7] = [
         |cold, store| all(store).map(|events| assert!(events == cold.events)),
         |_, store| stream(store, "order:07").map(|events| assert_eq!(events.len(), 32)),
-        |_, store| {
-            let again = NewEvent { id: Some(id_of(7)), ..event("order:07", "noted", b"") };
+        |cold, store| {
+            let payload = &cold.events[7].payload;
+            let again = NewEvent { id: Some(id_of(7)), ..event("order:07", "noted", payload) };
             append(store, &[again]).map(|receipt| assert!(receipt.duplicate))
         },
         |_, store| {
@@ -278,7 +279,11 @@ fn a_silent_bucket_holds_up_the_writer_once_and_for_two_seconds() {
     let cold = Cold::new();
     let store = cold.open();
     let again = |nth| {
-        append(&store, &[NewEvent { id: Some(id_of(nth)), ..event(&entity_of(nth), "noted", b"") }])
+        let BatchEvent { entity, payload, .. } = &cold.events[nth];
+        append(
+            &store,
+            &[NewEvent { id: Some(id_of(nth as u64)), ..event(entity, "noted", payload) }],
+        )
     };
     *cold.objects.unanswered.lock() = Some(Vec::new());
     let began = Instant::now();

@@ -230,6 +230,8 @@ fn an_append_of_format_1_is_still_recognised_by_its_ids() {
             entity: &event.entity,
             fact: &event.fact,
             id: Some(event.id),
+            content_type: &event.content_type,
+            payload: &event.payload,
             ..NewEvent::default()
         })
         .collect();
@@ -260,7 +262,9 @@ fn a_derived_id_is_found_whichever_version_wrote_the_indexes() {
         assert_eq!(store.appended(&id(2)).unwrap().unwrap().events.len(), 2);
         // An id that a caller made is still one of its entity.
         let options = AppendOptions::default();
-        assert!(store.append(&[event("d", 1)], &options).unwrap().duplicate);
+        let other_fact = NewEvent { fact: "other", ..event("d", 1) };
+        let refused = store.append(&[other_fact], &options);
+        assert!(matches!(refused, Err(tetralog_core::Error::IdReused { position: 0, .. })));
         assert_eq!(store.appended(&id(9)).unwrap(), None);
         store.close().unwrap();
     }

@@ -11,7 +11,7 @@ use crate::common::{self, all, append, delete_derived, event, small};
 
 /// The same event with its id, as a program gives it that has read it.
 fn again(event: &BatchEvent) -> NewEvent<'_> {
-    NewEvent { id: Some(event.id), ..common::event(&event.entity, "again", b"") }
+    NewEvent { id: Some(event.id), ..common::event(&event.entity, &event.fact, &event.payload) }
 }
 
 fn delete(store: &Store, entity: &str) {
@@ -78,6 +78,32 @@ fn ids_are_known_after_another_opening_and_in_the_order_of_the_appends() {
         }
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn an_id_with_another_fact_or_payload_is_refused_until_its_event_is_purged() {
+    let store = Store::memory(small()).unwrap();
+    let given = |fact, json: &'static str| NewEvent {
+        id: Some([1; 16]),
+        content_type: "application/json",
+        ..event("a", fact, json.as_bytes())
+    };
+    let other = || NewEvent { id: Some([2; 16]), ..event("b", "f", b"") };
+    append(&store, &[other(), given("f", r#"{"a":1,"b":2}"#)]).unwrap();
+    let difference = |event| match append(&store, &[other(), event]) {
+        Ok(receipt) if receipt.duplicate => None,
+        Err(Error::IdReused { index: 1, position: 0, field, .. }) => Some(field),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(difference(given("f", r#"{ "b": 2.0, "a": 1 }"#)), None);
+    assert_eq!(difference(given("g", r#"{"a":1,"b":2}"#)), Some("fact"));
+    assert_eq!(difference(given("f", r#"{"a":1}"#)), Some("payload"));
+    let as_text = NewEvent { content_type: "text/plain", ..given("f", r#"{"a":1,"b":2}"#) };
+    assert_eq!(difference(as_text), Some("payload"));
+    delete(&store, "a");
+    assert_eq!(difference(given("g", "1")), Some("fact"));
+    store.compact(Compaction::All, false, &Unobserved).unwrap();
+    assert_eq!(difference(given("g", "1")), None);
 }
 
 #[test]

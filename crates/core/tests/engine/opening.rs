@@ -369,7 +369,8 @@ proptest! {
             check(&store, &events);
             fill(&store, events.len() as u32, more);
             events = all(&store).unwrap();
-            let retried = NewEvent { id: Some(id(0)), ..event("entity:0", "f", b"") };
+            let first = event("entity:0", "happened", &events[0].payload);
+            let retried = NewEvent { id: Some(id(0)), ..first };
             prop_assert!(append(&store, &[retried]).unwrap().duplicate);
             if close {
                 store.close().unwrap();

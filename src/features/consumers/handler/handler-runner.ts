@@ -174,14 +174,14 @@ export class HandlerRunner implements DeliveryStrategy {
   }
 
   #deliver(key: Key, event: RecordedEvent, attempt: number): void {
-    const delivery = new EventDelivery(this.#origin, event, attempt)
+    const delivery = new EventDelivery(this.#origin, event, attempt, key.record?.failedUpTo)
     const tracked = trackAttempt(this.#job.context, event)
     let result: unknown
     try {
       result = delivery.handTo(this.#job.handler, tracked)
     } catch (error) {
       if (tracked === undefined) {
-        this.#threw(key, event, error)
+        this.#threw(key, event, delivery, error)
         return
       }
       // Encrypting the message may need the vault, and the handler counts as running until then.
@@ -216,9 +216,9 @@ export class HandlerRunner implements DeliveryStrategy {
     const onError = (error: unknown): Promise<void> | void => {
       tracked?.end()
       if (tracked === undefined || deferralOf(error, event, this.#job.context.session))
-        return end(() => this.#threw(key, event, error))
+        return end(() => this.#threw(key, event, delivery, error))
       const failing = savedMessage(tracked, event, textOf(error)).then((message) =>
-        end(() => this.#threw(key, event, error, message, tracked.use)),
+        end(() => this.#threw(key, event, delivery, error, message, tracked.use)),
       )
       this.#job.context.time.during(failing)
       return failing
@@ -237,19 +237,31 @@ export class HandlerRunner implements DeliveryStrategy {
     this.#consumer.retries.succeeded(key)
   }
 
-  #threw(key: Key, event: RecordedEvent, error: unknown, encrypted?: string, use?: KeyUse): void {
+  #threw(
+    key: Key,
+    event: RecordedEvent,
+    { appendedUpTo: failedUpTo }: EventDelivery,
+    error: unknown,
+    encrypted?: string,
+    use?: KeyUse,
+  ): void {
     const deferral = deferralOf(error, event, this.#job.context.session)
     if (deferral !== undefined) {
       this.#failures.deferred({ event, attempt: key.attempts + 1, error })
       this.#crashes.end(event.position, false)
-      this.#consumer.retries.defer(key, deferral)
+      this.#consumer.retries.defer(key, { ...deferral, failedUpTo })
     } else if (this.#failures.skips(event, error)) {
       this.#consumer.state.missed++
       this.#succeeded(key, event)
     } else {
       const message = encrypted ?? textOf(error)
       const summary = encrypted && impersonalSummary(error)
-      this.#fail(key, event, { cause: causeOf(error, event), message, summary, error }, use)
+      this.#fail(
+        key,
+        event,
+        { cause: causeOf(error, event), message, summary, error, failedUpTo },
+        use,
+      )
     }
   }
 

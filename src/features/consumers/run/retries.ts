@@ -56,6 +56,8 @@ export interface FailedAttempt {
   readonly isOwnMessage?: true | undefined
   /** How many attempts this failure represents, which can be several after crashes. Default: 1. */
   readonly attempts?: number
+  /** See `KeyRecord`. */
+  readonly failedUpTo?: number | undefined
 }
 
 /** When a postponed event is due: at a certain time, or after a delay. */
@@ -66,6 +68,8 @@ export interface Deferral {
   readonly waitsFor?: string
   /** Lets the delay of such a wait grow to this. It is in proportion to the wait so far. */
   readonly longestMs?: number
+  /** See `KeyRecord`. */
+  readonly failedUpTo?: number | undefined
 }
 
 /** What follows a failure. `pause` is a retry that also announces an outage. */
@@ -164,31 +168,35 @@ export class Retries {
   }
 
   /** Even a timer becomes a waiting key, because the key's record says why it waits. */
-  #waitForStore(key: Key, reason: string, { retryAfterMs = 0, longestMs = 0 }: Deferral): void {
+  #waitForStore(
+    key: Key,
+    reason: string,
+    { retryAfterMs = 0, longestMs = 0, failedUpTo }: Deferral,
+  ): void {
     const now = this.#preferNew(key)
     const since = key.record?.wait?.since ?? now
     const grown = jittered(Math.min(2 * (now - since), longestMs))
     const dueAt = now + Math.ceil(Math.max(retryAfterMs, grown, 1))
-    this.#postpone(key, { dueAt, isDeferred: undefined, wait: { reason, since } })
+    this.#postpone(key, { dueAt, isDeferred: undefined, wait: { reason, since }, failedUpTo })
   }
 
-  #postpone(key: Key, when: Pick<KeyRecord, 'dueAt' | 'isDeferred' | 'wait'>): void {
+  #postpone(key: Key, when: Pick<KeyRecord, 'dueAt' | 'isDeferred' | 'wait' | 'failedUpTo'>): void {
     const before = key.record ?? pendingAt(key.nextPosition)
     const noFailure = { error: '', errorSummary: undefined, failedAt: undefined }
     this.#state.schedule.postpone(key, { ...before, ...noFailure, ...when })
   }
 
-  #retryLater(key: Key, { retryAt, retryAfterMs = 0 }: Deferral): void {
+  #retryLater(key: Key, { retryAt, retryAfterMs = 0, failedUpTo }: Deferral): void {
     const { schedule, timers, clockOffset, record } = this.#state
-    const isTimer = record.due !== undefined && key.attempts === 0
+    const isTimer = record.due !== undefined && key.attempts === 0 && failedUpTo === undefined
     const now = this.#preferNew(key) + (isTimer ? clockOffset : 0)
     const dueAt = Math.max(Math.ceil(retryAt ?? now + retryAfterMs), now + 1)
     if (isTimer) {
-      // A timer without failed attempts needs no record, so it simply goes back into the timer queue.
+      // A timer without failed attempts or appends needs no record, so it simply goes back into the timer queue.
       timers.push([dueAt, key.nextPosition])
       schedule.done(key)
     } else {
-      this.#postpone(key, { dueAt, isDeferred: true, wait: undefined })
+      this.#postpone(key, { dueAt, isDeferred: true, wait: undefined, failedUpTo })
     }
   }
 
@@ -233,6 +241,7 @@ export class Retries {
       firstSuccesses,
       isAlone: mayBeOutage && successes === waiting.successes && !before.hadSecondChance,
       hadSecondChance: before.hadSecondChance,
+      failedUpTo: failure.failedUpTo ?? before.failedUpTo,
       backfill: before.backfill,
     }
     const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts

@@ -80,6 +80,8 @@ export interface KeyRecord {
   readonly isAlone?: boolean | undefined
   /** Set once the key was unparked because of `isAlone`, so that this does not happen again for the same event. */
   readonly hadSecondChance?: boolean | undefined
+  /** The last position that the handler appended for this event before it threw. See `handler/step-appends.ts`. */
+  readonly failedUpTo?: number | undefined
   readonly backfill?: Backfill | undefined
 }
 
@@ -92,7 +94,15 @@ export const isThrottled = ({ attempts, isDeferred }: KeyRecord): boolean =>
 
 /** Returns the record of a key that continues at a position. It is due immediately, and has all its attempts left. */
 export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
-  const record = { position, dueAt: 0, attempts: 0, counted: 0, error: '' }
+  const failedUpTo = previous?.position === position ? previous.failedUpTo : undefined
+  const record = {
+    position,
+    dueAt: 0,
+    attempts: 0,
+    counted: 0,
+    error: '',
+    ...(failedUpTo !== undefined && { failedUpTo }),
+  }
   const backfill = previous?.backfill
   if (backfill === undefined || position >= backfill.before) return record
   const positions = backfill.positions.filter((other) => other >= position)

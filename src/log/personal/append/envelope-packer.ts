@@ -12,6 +12,7 @@ import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../../codec/payload.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
+import type { Session } from '../../read/session.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
 import {
   checkSubject,
@@ -51,6 +52,8 @@ export interface Encryption {
   isVerified(fact: string): boolean
   /** Whether the store's token is limited to a tenant. */
   readonly isLimited: boolean
+  /** Reads the stored events of a duplicate, to compare them. */
+  readonly session: Session
 }
 
 /** An event that is to be encrypted. */
@@ -269,6 +272,21 @@ export class EnvelopePacker {
   #skip(count: number): void {
     this.#packer.reserve(count)
     this.#packer.at += count
+  }
+
+  /** Copies the plaintext that was written from an offset on, before `end()` encrypts it. */
+  keepPlaintext(index: number, from: number): void {
+    const { bytes, at } = this.#packer
+    const payload = this.#fields
+      ? Buffer.from(`{${this.#fields.map(({ text }) => text)}}`)
+      : Buffer.from(bytes.subarray(from, at))
+    this.#owner.plaintexts ??= []
+    this.#owner.plaintexts.push({
+      index,
+      subject: this.#subject,
+      contentType: this.#contentType,
+      payload,
+    })
   }
 
   /** Turns the payload that was written since `begin()` into an envelope, and returns the envelope's length. */

@@ -8,7 +8,7 @@ import { isReserved } from '../../../log/append/reserved.js'
 import { JSON_TYPE } from '../../../log/codec/payload.js'
 import { isUuid, uuidProblem } from '../../../log/codec/uuid.js'
 import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
-import { indexOfUnsetId } from '../../core/repetition.js'
+import { appendByIds, indexOfUnsetId } from '../../core/repetition.js'
 import { noteAppend } from '../../core/unvalidated.js'
 import { GrpcError } from '../../grpc/status.js'
 import type { KurrentCall } from '../call.js'
@@ -196,7 +196,9 @@ async function tryAppend(
   if (exchange.isOver || (deadline !== undefined && dateNow() >= deadline))
     throw new GrpcError('DEADLINE_EXCEEDED', 'The deadline has passed, and nothing was written.')
   try {
-    return await store.append(events.concat(extra), { expect: Object.fromEntries(expectations) })
+    return await appendByIds(store, events.concat(extra), {
+      expect: Object.fromEntries(expectations),
+    })
   } catch (error) {
     if (hasCode(error, 'ERR_WRONG_EXPECTED_VERSION')) return 'moved'
     if (hasCode(error, 'ERR_ID_CONFLICT')) return 'ids taken'

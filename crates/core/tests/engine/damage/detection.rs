@@ -105,7 +105,9 @@ fn damaged_derived_files_are_built_again_and_harm_nothing() {
             assert_eq!(common::query(&store, vec![red]).unwrap().len(), 6, "{what}");
             assert_eq!(common::stream(&store, "entity:1").unwrap().len(), 2, "{what}");
             assert!(store.damage().is_empty(), "{what}");
-            append(&store, &[NewEvent { id: Some([1; 16]), ..event("entity:0", "f", b"") }])
+            let first = events.iter().find(|event| event.id == [1; 16]).unwrap();
+            let first = event(&first.entity, &first.fact, &first.payload);
+            append(&store, &[NewEvent { id: Some([1; 16]), ..first }])
                 .map(|receipt| assert!(receipt.duplicate, "{what}"))
                 .unwrap();
         }
