@@ -17,7 +17,7 @@ import { emmettStore, type ProcessOptions, type Stored } from '../../src/emmett/
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 import { holdsOf } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
 
@@ -361,15 +361,14 @@ test('global positions are padded strings for Emmett 0.43', async () => {
   expect(foreign.isActive).toBe(false)
 })
 
-test('a value that JSON loses causes one warning', async () => {
+test('a value that JSON would lose is refused, but not one that Emmett stores as text', async () => {
   const events = emmettStore(await memoryStore())
-  const append = (value: unknown) =>
-    warningsOf('TETRALOG_VALUE_LOST', () =>
-      events.appendToStream('s', [{ type: 'Set', data: { value } }]),
-    )
-  expect(await append([1, null, new Date(0), new Map()])).toEqual([])
-  expect(await append(new Map([[1, 2]]))).toEqual([expect.stringContaining('events[0].data')])
-  expect(await append(Number.NaN)).toEqual([])
+  const append = (value: unknown) => events.appendToStream('s', [{ type: 'Set', data: { value } }])
+  for (const value of [new Map(), new Set([1]), Number.NaN, new Date(Number.NaN), new Error('x')])
+    await rejectedArgument(() => append([value]), 'events[0].data.value[0]')
+  await append([5n, new Date(0), Buffer.of(1)])
+  const value = ['5', '1970-01-01T00:00:00.000Z', { type: 'Buffer', data: [1] }]
+  expect((await events.readStream('s')).events).toMatchObject([{ data: { value } }])
 })
 
 const summing = (seen: number[]) =>

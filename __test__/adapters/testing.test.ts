@@ -4,9 +4,6 @@ import { z } from 'zod'
 import { type Delivery, RetryLater, type Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { keys, personal, registered } from '../helpers/encryption.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
 const paid = { entity: 'order:1', fact: 'paid' }
@@ -52,11 +49,11 @@ test.each([
 
 test.each([
   { payload: Buffer.from('a') },
-  { payload: { at: new Date(0) } },
+  { payload: { at: new URL('https://example.org/0') } },
   { payload: { a: 1, b: undefined } },
   { payload: Buffer.from('{"a":1}'), contentType: 'application/json' },
   { metadata: Buffer.from('a') },
-  { metadata: { at: new Date(0) } },
+  { metadata: { at: new URL('https://example.org/0') } },
   { id: '0192F0C1-0000-7000-8000-00000000000A' },
   { id: undefined, scope: undefined, contentType: undefined },
 ])('an event is expected as it was appended: %o', async (fields) => {
@@ -70,14 +67,20 @@ test("a payload is expected as a schema's input or output, and no other passes",
   const schemas = { paid: z.object({ n: z.number().transform((n) => n * 100) }) }
   const paying = given()
     .with({ schemas })
-    .when((store) => store.append({ ...paid, payload: { n: 1 }, metadata: { at: new Date(0) } }))
+    .when((store) =>
+      store.append({
+        ...paid,
+        payload: { n: 1 },
+        metadata: { at: new URL('https://example.org/0') },
+      }),
+    )
   for (const n of [1, 100]) await paying.appends({ payload: { n } })
-  await paying.appends({ metadata: { at: new Date(0) } })
+  await paying.appends({ metadata: { at: new URL('https://example.org/0') } })
   for (const other of [
     { payload: { n: 2 } },
     { payload: { n: 1n } },
     { payload: undefined },
-    { metadata: { at: new Date(1) } },
+    { metadata: { at: new URL('https://example.org/1') } },
   ])
     await expect(paying.appends(other)).rejects.toThrow(AssertionError)
 })

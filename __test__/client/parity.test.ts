@@ -5,10 +5,7 @@ import { type Client, connect } from '../../src/client/index.js'
 import { encryptingStore, thrownBy } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, memoryStore, positions, versions } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const sum: Fold<number> = {
   initial: () => 0,
@@ -87,15 +84,15 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       { payload: bytes, metadata: bytes, clock: Uint8Array.of(0x20, 0x26) },
       { payload: { base64: 'AQID' }, metadata: { base64: 'AQID' }, clock: at(123) },
       {
-        payload: { list: [1, 'a,]}\\', { deep: true }], when: at(0), left: undefined },
+        payload: { list: [1, 'a,]}\\', { deep: true }], left: undefined },
         metadata: { a: 1 },
       },
       { payload: 'a string', contentType: 'application/json', clock: new Uint8Array() },
-      { payload: at(5), metadata: at(6) },
+      { payload: new URL('https://a.example'), metadata: new URL('https://b.example') },
       { payload: { toJSON: () => ({ base64: 'AQID' }) }, metadata: [1] },
       { payload: '<a/>', contentType: 'text/xml' },
       { payload: bytes, contentType: 'application/json' },
-      { payload: bytes, contentType: 'text/plain' },
+      { payload: Buffer.from('ü'), contentType: 'text/plain' },
       {
         payload: new TextEncoder().encode('{"id":12345678901234567890}'),
         contentType: 'application/x+json',
@@ -137,6 +134,9 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     [{ payload: { file: Buffer.of(1) } }, 'events[0].payload.file'],
     [{ payload: Promise.resolve(1) }, 'events[0].payload'],
     [{ metadata: { at: new Date(Number.NaN) } }, 'events[0].metadata.at'],
+    [{ payload: { at: new Date(0) } }, 'events[0].payload.at'],
+    [{ payload: [Object.create({ cents: 1 })] }, 'events[0].payload[0]'],
+    [{ payload: Buffer.of(255), contentType: 'text/plain' }, 'events[0].payload'],
     [{ clock: 5 }, 'events[0].clock'],
     [{ id: 'order-1' }, 'events[0].id'],
     [{ entity: '' }, 'events[0].entity'],

@@ -2,10 +2,8 @@
 import { deepStrictEqual } from 'node:assert'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Fold, Store } from '../../index.js'
-import { allowWarnings, nextWarning } from '../helpers/warnings.js'
+import { nextWarning } from '../helpers/warnings.js'
 import { MODES } from './modes.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const repeated = { a: 1 }
 let reads = 0
@@ -16,7 +14,7 @@ const VALUES: Record<string, unknown> = {
   null: null,
   'an empty text': '',
   'a lone surrogate': [[], {}, '\ud800'],
-  'a date': new Date(0),
+  'a URL': new URL('https://example.org'),
   'undefined and numbered members': { gone: undefined, 2: 1, 1: -0 },
   'the same object twice': [repeated, repeated],
   'a getter that changes': {
@@ -30,7 +28,7 @@ const VALUES: Record<string, unknown> = {
   'an instance of a class': new (class {
     n = 1
   })(),
-  'toJSON()': { toJSON: () => [new Date(1)] },
+  'toJSON()': { toJSON: () => [new URL('https://example.org')] },
   bytes: Uint8Array.of(1),
 }
 

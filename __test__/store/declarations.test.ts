@@ -367,7 +367,7 @@ describe.each([
 
 test('a condition may name a date that its schema parses', async () => {
   const store = await (await releases())(undefined, {
-    schemas: { placed: z.object({ at: z.coerce.date() }) },
+    schemas: { placed: z.object({ at: z.coerce.date().transform((at) => at.toISOString()) }) },
   })
   const match = { fact, payload: { at: '2027-01-01T00:00:00.000Z' } }
   expect(await store.append({ entity: 'e', ...match }, { unless: { match } })).toMatchObject({

@@ -7,9 +7,6 @@ import { serialiseState } from '../../src/features/folds/copying.js'
 import { given } from '../../src/testing/index.js'
 import { run } from '../helpers/child.js'
 import { memoryStore } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 afterEach(() => {
   vi.useRealTimers()
@@ -148,14 +145,17 @@ describe.each([
     }
   })
 
-  test('real and fake dates are the same in clocks, filters and payloads', async () => {
+  test('real and fake dates are the same in clocks and filters, and refused in payloads', async () => {
     const store = await memoryStore()
     const serving = await store.serve({ port: 0, anonymous: true })
     const client = connect(serving.url)
     fake()
     for (const date of [real, new Date(5)])
-      for (const target of [store, client])
-        await target.append({ entity: 'a', fact: 'f', clock: date, payload: { date } })
+      for (const target of [store, client]) {
+        const event = { entity: 'a', fact: 'f', clock: date }
+        await expect(target.append({ ...event, payload: { date } })).rejects.toThrow('is a Date')
+        await target.append({ ...event, payload: { date: date.toISOString() } })
+      }
     const filter = { clock: { from: real, to: new Date(5) }, payload: { date: real.toJSON() } }
     expect(await store.query(filter).count()).toBe(4)
     expect(await client.query(filter).count()).toBe(4)

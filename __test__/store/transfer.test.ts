@@ -40,7 +40,11 @@ const content = fc.oneof(
   fc.record({}),
   fc.record({ payload: fc.oneof(json, fc.string(), bytes, fc.constant({ base64: 'AAAA' })) }),
   // Bytes that may not be what their type says. Those that are JSON may lose spaces.
-  fc.record({ payload: bytes, contentType: fc.constantFrom('text/csv', 'image/png') }),
+  fc.record({ payload: bytes, contentType: fc.constant('image/png') }),
+  fc.record({
+    payload: fc.string().map((text) => Buffer.from(text)),
+    contentType: fc.constant('text/csv'),
+  }),
   fc.record({
     payload: bytes.filter((given) => !given.some((byte) => byte <= 0x20)),
     contentType: fc.constant('application/json'),

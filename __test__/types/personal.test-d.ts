@@ -28,7 +28,7 @@ declare const keys: string
 declare const vault: Store
 
 const schemas = {
-  registered: z.object({ email: z.string(), plan: z.string(), since: z.date().optional() }),
+  registered: z.object({ email: z.string(), plan: z.string(), since: z.iso.datetime().optional() }),
   shipped: z.object({ customer: z.string(), address: z.string(), cents: z.number() }),
   noted: z.string(),
   paid: z.object({ cents: z.number() }),
@@ -178,7 +178,7 @@ declare const heeding: Fold<number, ShopEvent>
 declare const ignoring: Fold<number, Undeclared>
 
 export async function appendsTakeTheWholePayload(): Promise<void> {
-  const payload = { email: 'ada@example.org', plan: 'pro', since: new Date() }
+  const payload = { email: 'ada@example.org', plan: 'pro', since: new Date().toISOString() }
   const event: NewEvent<ShopEvent> = { entity: 'user:1', fact: 'registered', payload }
   await store.append(event)
   await store.import([event])

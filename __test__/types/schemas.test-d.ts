@@ -13,13 +13,33 @@ const schemas = {
   placed: z.object({
     total: z.number(),
     currency: z.string().default('EUR'),
-    at: z.date().optional(),
+    at: z
+      .date()
+      .transform((at) => at.toISOString())
+      .optional(),
   }),
   paid: v.object({ payment: v.string() }),
   shipped: type({ to: 'string' }),
   closed: z.undefined(),
   scanned: z.instanceof(Uint8Array),
   noted: z.unknown(),
+}
+
+export async function dates(): Promise<void> {
+  const event = { entity: 'coupon:1', fact: 'issued' } as const
+  const checked = await Store.memory({ schemas: { issued: z.object({ at: z.coerce.date() }) } })
+  // @ts-expect-error the schema returns a Date
+  await checked.append({ ...event, payload: { at: '2030-01-01' } })
+
+  type Tree = { name: string; children: Tree[] }
+  type Issued = { fact: 'issued'; payload: { uses: { at?: Date }[] }; metadata?: { at: Date } }
+  const typed = await Store.memory<Issued | { fact: 'grown'; payload: Tree }>()
+  await typed.append({ ...event, payload: { uses: [{ at: '2030-01-01' }, {}] } })
+  await typed.append({ ...event, fact: 'grown', payload: { name: 'a', children: [] } })
+  // @ts-expect-error a Date would be read back as a string
+  await typed.append({ ...event, payload: { uses: [{ at: new Date() }] } })
+  // @ts-expect-error also in metadata
+  await typed.append({ ...event, payload: { uses: [] }, metadata: { at: new Date() } })
 }
 
 export async function everyCall(): Promise<void> {
@@ -41,7 +61,7 @@ export async function everyCall(): Promise<void> {
   // @ts-expect-error this fact has no payload
   store.appendSync({ entity: 'order:1', fact: 'closed', payload: 1 })
 
-  // A read gives what is stored: the default is there, and a Date is text.
+  // A read gives what is stored: the default is there, and the schema has made text of the Date.
   for await (const { payload } of store.query({ fact: 'placed' })) {
     same<typeof payload.total, number>()
     same<typeof payload.currency, string>()

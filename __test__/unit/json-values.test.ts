@@ -9,9 +9,6 @@ import { Packer } from '../../src/log/codec/packer.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 function write(value: unknown): string {
   const packer = new Packer()
@@ -21,6 +18,8 @@ function write(value: unknown): string {
 
 const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown }
 const foreign = <T>(code: string): T => runInNewContext(code) as T
+/** Takes the class as text, so that no compiler changes it. */
+const instanceOf = (source: string): object => foreign(`new (${source})()`)
 
 class Named {
   toJSON(key: unknown) {
@@ -61,7 +60,10 @@ const stored: readonly [string, () => unknown][] = [
   ['a boxed number of another realm', () => foreign('Object(5)')],
   ['a boxed number with a toJSON', () => withToJson(Object(5), 'five')],
   ['a toJSON that looks at its key', () => ({ a: new Named(), b: [new Named()] })],
-  ['a toJSON that gives an object with one', () => withToJson({}, new Named())],
+  [
+    'a toJSON that gives an object with one',
+    () => withToJson({}, Object.assign(new Named(), { a: 1 })),
+  ],
   ['a toJSON that gives nothing, in an object', () => ({ a: withToJson({}, undefined), b: 1 })],
   ['a toJSON without a prototype', () => withToJson(Object.create(null), 1)],
   ['an array with a toJSON', () => withToJson([1, 2], { list: 1 })],
@@ -71,12 +73,12 @@ const stored: readonly [string, () => unknown][] = [
   ['a typed array with a toJSON', () => withToJson(Uint8Array.of(1), 'AQ==')],
   ['an Error with a toJSON', () => withToJson(new Error('x'), { message: 'x' })],
   ['a RegExp with a toJSON', () => withToJson(/x/, 'x')],
-  ['a Date', () => new Date(5)],
-  ['a Date of another realm', () => foreign('new Date(5)')],
   ['a Date with a toJSON', () => withToJson(new Date(5), 5)],
   ['a getter', () => Object.defineProperty({ a: 1 }, 'b', { get: () => 2, enumerable: true })],
-  ['a getter of a class, and a private member', () => new Secret()],
-  ['an array of another realm', () => foreign('[1, { a: [new Date(1)] }]')],
+  ['a class with private members and a toJSON', () => withToJson(new Secret(), 5)],
+  ['a class with methods', () => instanceOf('class { x = 1; colour() { return "#fff" } }')],
+  ['a class without members', () => instanceOf('class {}')],
+  ['an array of another realm', () => foreign('[1, { a: [1] }]')],
   ['an object of another realm', () => foreign('({ a: { b: null }, c: undefined })')],
   ['an object without a prototype', () => Object.assign(Object.create(null), { a: [1] })],
   [
@@ -113,6 +115,32 @@ const refused: readonly [string, () => unknown, RegExp][] = [
   ['a symbol', () => Symbol('s'), /symbol/],
   ['a boxed symbol', () => Object(Symbol('s')), /symbol/],
   ['a function', () => () => {}, /function/],
+  ['a Date', () => new Date(5), /is a Date.*toISOString\(\)/],
+  ['a Date of another realm', () => foreign('new Date(5)'), /is a Date/],
+  ['a subclass of Date', () => new (class extends Date {})(5), /is a Date/],
+  ['a toJSON that gives a Date', () => withToJson({}, new Date(5)), /is a Date/],
+  ['a getter of a class', () => new Secret(), /instance of Secret.*'cents'.*toJSON\(\)/],
+  ['a getter of a base class', () => new (class extends Secret {})(), /'cents'/],
+  [
+    'a private member',
+    () => instanceOf('class { a = 1; #b = 2; b() { return this.#b } }'),
+    /private members/,
+  ],
+  [
+    'a private member that was compiled',
+    () => instanceOf('class { a = 1; b() { return __classPrivateFieldGet(this, _b) } }'),
+    /private members/,
+  ],
+  [
+    'a member of an instance that is a symbol',
+    () => instanceOf('class { a = 1; [Symbol("b")] = 2 }'),
+    /Symbol\(b\)/,
+  ],
+  [
+    'an instance with nothing but methods',
+    () => instanceOf('class { read() {} }'),
+    /all of its content/,
+  ],
   ['an invalid Date', () => new Date(Number.NaN), /invalid Date/],
   ['an invalid Date of another realm', () => foreign('new Date(NaN)'), /invalid Date/],
   ['a Map', () => new Map([[1, 2]]), /Object\.fromEntries/],

@@ -5,9 +5,6 @@ import { Packer } from '../../src/log/codec/packer.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 function write(value: unknown): string {
   const packer = new Packer()
@@ -54,20 +51,19 @@ describe('JSON', () => {
     )
   })
 
-  test('of dates, boxed values, class instances and toJSON is what JSON.stringify gives', () => {
+  test('of boxed values, class instances and toJSON is what JSON.stringify gives', () => {
     class Point {
       x = 1
-      get y() {
+      y() {
         return 2
       }
     }
     class Money {
       toJSON(key: string) {
-        return { key, amount: 5, at: new Date(1) }
+        return { key, amount: 5 }
       }
     }
     const values = [
-      new Date(5),
       Object(5),
       Object('x'),
       Object(true),
@@ -77,7 +73,6 @@ describe('JSON', () => {
       { a: { toJSON: () => undefined }, b: 1 },
       { a: undefined, b: [], c: {} },
       Object.assign(Object.create(null), { a: 1 }),
-      Object.create({ inherited: 1 }),
       { [Symbol('s')]: 1, a: 1 },
       new URL('https://example.org/'),
     ]
@@ -140,6 +135,8 @@ describe('refused with its path is', () => {
       Number.NaN,
       Number.POSITIVE_INFINITY,
       new Date(Number.NaN),
+      new Date(5),
+      Object.create({ inherited: 1 }),
     ]
     for (const value of refused) {
       expect(() => write({ a: { b: [1, value] } })).toThrow(/events\[0\]\.payload\.a\.b\[1\]/)

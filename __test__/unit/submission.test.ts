@@ -3,9 +3,6 @@ import { describe, expect, test } from 'vitest'
 import { Submission } from '../../src/log/append/submission.js'
 import { type PackedAppend, readSubmission } from '../helpers/packed.js'
 import { refused, refusedArgument } from '../helpers/refusals.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_VALUE_CHANGED')
 
 const ID = '0190163D-8694-739B-AEA5-966C26F8AD91'
 
@@ -224,7 +221,7 @@ describe('a payload', () => {
       [false, 'application/json', 'false'],
       [[], 'application/json', '[]'],
       [{ a: undefined, b: 1 }, 'application/json', '{"b":1}'],
-      [new Date(0), 'application/json', '"1970-01-01T00:00:00.000Z"'],
+      [new URL('https://example.org'), 'application/json', '"https://example.org/"'],
     ] as const) {
       const event = encodeOne({ payload })
       expect(event.contentType).toBe(contentType)

@@ -15,6 +15,10 @@ const MARKS = [
 export const NOT_TEXT =
   'is not text in UTF-8, or in UTF-16 with a byte-order mark: save it as UTF-8'
 
+/** Returns the charset that a content type names, in lower case. */
+export const charsetOf = (contentType: string): string | undefined =>
+  /;\s*charset="?([^\s";]+)/i.exec(contentType)?.[1]?.toLowerCase()
+
 /** Returns the encoding that a byte-order mark at the start of the bytes announces. */
 export const markedEncodingOf = (start: Uint8Array): string | undefined =>
   MARKS.find(({ mark }) => mark.every((byte, at) => start[at] === byte))?.encoding

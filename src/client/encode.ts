@@ -3,6 +3,7 @@
 
 import { invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
+import { DATE_REFUSED, hasOwnToJson, instanceProblem } from '../base/lost-in-json.js'
 import { refuseEntityStar, refuseScopeStar } from '../base/validate/no-pattern.js'
 import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
 import type { Filter } from '../types/index.js'
@@ -69,14 +70,18 @@ function base64Of(bytes: Uint8Array): { base64: string } {
 
 /**
  * Like `JSON.stringify()`, but rejects values that it would drop or replace. A filter may contain bigints, but neither
- * dates nor undefined.
+ * dates nor undefined. An event may contain no dates.
  */
-export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0): string {
+export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', depth = 0): string {
+  const isFilter = of === 'filter'
   const converts =
     !isFilter && !ArrayBuffer.isView(given) && typeof Object(given).toJSON === 'function'
   const value: unknown = converts ? Object(given).toJSON() : given
-  const inner = (one: unknown, key: string): string => jsonOf(one, path + key, isFilter, depth + 1)
-  if (depth > MAX_DEPTH)
+  const inner = (one: unknown, key: string): string => jsonOf(one, path + key, of, depth + 1)
+  if (of === 'event' && (isDate(value) || (isDate(given) && !hasOwnToJson(given))))
+    throw invalidArgument(path, DATE_REFUSED)
+  // The server applies the exact limit, which does not count the levels of a request.
+  if (depth > MAX_DEPTH + 1)
     throw invalidArgument(path.slice(0, 100), 'contains itself, or is nested too deeply')
   if (value instanceof RawJson || Object(JSON).isRawJSON?.(value)) return (value as RawJson).rawJSON
   if (typeof value === 'bigint' && isFilter) return `${value}`
@@ -93,6 +98,8 @@ export function jsonOf(given: unknown, path: string, isFilter = false, depth = 0
       `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
     )
   if (Object(value).__v_isRef === true) throw invalidArgument(path, 'is a ref: pass its value')
+  const problem = of === 'event' && instanceProblem(value)
+  if (problem) throw invalidArgument(path, problem)
   const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)
   return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
 }
@@ -145,7 +152,7 @@ export function encodeMatch(match: unknown, argument: string): RawJson {
     ])
     return { ...filter, clock: Object.fromEntries(bounds) }
   })
-  return new RawJson(`[${filters.map((filter) => jsonOf(filter, argument, true))}]`)
+  return new RawJson(`[${filters.map((filter) => jsonOf(filter, argument, 'filter'))}]`)
 }
 
 export function encodeConditions(unless: unknown): unknown {
@@ -176,7 +183,7 @@ export function encodeEvent(event: unknown, index: number, ofCommand?: string): 
     encrypt,
   } = event as Fields<(typeof EVENT_KEYS)[number]>
   if (encrypt !== undefined) throw keyMissing(`${argument}.encrypt`)
-  // The server reads `{ base64 }` as bytes and a date's string as text, unless the event marks them as JSON.
+  // The server reads `{ base64 }` as bytes and the string of a `toJSON()` as text, unless the event marks them as JSON.
   const isJson = (value: unknown): boolean => value === Object(value) && !isBytes(value)
   const line = {
     ...{ entity, fact, scope, tags, expect, contentType, payload, metadata },
@@ -190,5 +197,5 @@ export function encodeEvent(event: unknown, index: number, ofCommand?: string): 
     // or zeros.
     ...((isBytes(clock) || id !== undefined) && { position: 0, link: '' }),
   }
-  return new RawJson(jsonOf(line, argument))
+  return new RawJson(jsonOf(line, argument, 'event'))
 }

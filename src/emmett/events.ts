@@ -1,10 +1,11 @@
 // Converts events between Emmett's shape and the store's.
 
+import { isDate } from 'node:util/types'
 import { uuidFrom } from '../../index.js'
 import { describe, isRecord } from '../base/describe.js'
-import { invalidArgument, wrapThrown } from '../base/errors.js'
-import { parseJson, stringifyJson } from '../base/platform.js'
-import { isFirstWarning, warn } from '../base/warnings.js'
+import { invalidArgument } from '../base/errors.js'
+import { parseJson } from '../base/platform.js'
+import { jsonEncoder } from '../log/codec/json.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { EmmettEvent, Stored } from './types.js'
 
@@ -21,35 +22,15 @@ const POSITION_DIGITS = 19
 const membersOf = (metadata: unknown): object | undefined =>
   isRecord(metadata) ? metadata : undefined
 
-const isLostInJson = (value: unknown): boolean =>
-  typeof value === 'number'
-    ? !Number.isFinite(value)
-    : (value instanceof Map || value instanceof Set) && value.size > 0
+/** Emmett's programs expect a bigint, a `Date` and a `Buffer` to be stored as Emmett's own stores write them. */
+const encode = jsonEncoder((value) => {
+  if (typeof value === 'bigint') return String(value)
+  return isDate(value) || Buffer.isBuffer(value) ? (value.toJSON() ?? undefined) : undefined
+})
 
-/** Emmett's own stores accept such values, so they are not refused. */
-function warnOfLostValue(argument: string): void {
-  if (!isFirstWarning('value lost')) return
-  warn(
-    'TETRALOG_VALUE_LOST',
-    `${argument} has a Map or a Set, which is stored as {}, or a number that is not finite, which is stored as null. Convert it to an object, an array or a string.`,
-  )
-}
-
-/**
- * Converts a value to plain JSON. Emmett's programs expect a bigint or a `Date` to be stored as text, whereas the store
- * would reject it.
- */
-function asJson(value: unknown, argument: string): unknown {
-  try {
-    const text = stringifyJson(value, (_, member) => {
-      if (isLostInJson(member)) warnOfLostValue(argument)
-      return typeof member === 'bigint' ? String(member) : member
-    })
-    return text === undefined ? undefined : parseJson(text)
-  } catch (error) {
-    throw wrapThrown(argument, error)
-  }
-}
+/** Converts a value to plain JSON, or throws if that would lose a part of it. */
+const asJson = (value: unknown, argument: string): unknown =>
+  value === undefined ? undefined : parseJson(encode(value, argument).toString())
 
 function messageIdIn(metadata: unknown): string | undefined {
   const { messageId }: { messageId?: unknown } = membersOf(metadata) ?? {}

@@ -4,20 +4,19 @@ import { parseJson } from '../base/platform.js'
 import { readFields } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
 import type { Meta } from '../types/index.js'
-import { JsonWriter } from './codec/json.js'
-import { Packer } from './codec/packer.js'
+import { jsonEncoder } from './codec/json.js'
 import type { StoreContext } from './context.js'
 import { Listing } from './read/listing.js'
 
 export function metaOf({ state, order }: StoreContext): Meta {
-  const encode = encoder()
+  const encode = jsonEncoder()
   return {
     async get<T>(name: string): Promise<T | undefined> {
       const bytes = await state.get('meta', wellFormed(name, 'name'))
       return bytes === undefined ? undefined : (decode(bytes) as T)
     },
     async set(name, value) {
-      const bytes = value === undefined ? undefined : encode(value)
+      const bytes = value === undefined ? undefined : new Uint8Array(encode(value, 'value'))
       const checked = wellFormed(name, 'name')
       return order.run(
         () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, dependsOn: -1 }),
@@ -34,17 +33,6 @@ export function metaOf({ state, order }: StoreContext): Meta {
         }
       })
     },
-  }
-}
-
-/** Returns a function that encodes values as JSON, reusing one buffer. */
-function encoder(): (value: unknown) => Uint8Array {
-  let packer: Packer | undefined
-  return (value) => {
-    packer ??= new Packer()
-    packer.reset()
-    new JsonWriter(packer).write(value, 'value')
-    return new Uint8Array(packer.written())
   }
 }
 

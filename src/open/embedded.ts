@@ -143,7 +143,6 @@ export function newContext(
     queue.onCopied = (copies, receipt) => recordCopies({ session, queue, writer }, copies, receipt)
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
-  queue.hasUpcast = session.hasUpcast
   queue.declarations.conversion = session.upcast
   return {
     durability,

@@ -45,12 +45,33 @@ export type MemberType<E, K extends PropertyKey> = K extends keyof E ? E[K] : un
 type MemberOrAbsent<E, K extends string> = K extends keyof E
   ? Pick<E, K>
   : { readonly [P in K]?: undefined }
+/** Includes `true` if a type has a `Date` within its first levels. The limit lets a type be recursive. */
+export type HasDate<T, Levels extends 0[] = []> = 0 extends 1 & T
+  ? false
+  : T extends Date
+    ? true
+    : Levels['length'] extends 5
+      ? false
+      : T extends Uint8Array | { toJSON(...rest: never): unknown }
+        ? false
+        : T extends readonly (infer Item)[]
+          ? HasDate<Item, [0, ...Levels]>
+          : T extends object
+            ? HasDate<T[keyof T], [0, ...Levels]>
+            : false
+/** A type with strings in place of its dates, because an append refuses a `Date`. */
+type WithoutDates<T> = true extends HasDate<T> ? DatesAsText<T> : T
+type DatesAsText<T> = T extends Date
+  ? string
+  : T extends readonly (infer Item)[]
+    ? readonly WithoutDates<Item>[]
+    : { [K in keyof T]: WithoutDates<T[K]> }
 /** The `payload` member that `append()` accepts. For a schema, that is its input type, not its output type. */
 type AppendedPayload<E> = E extends ErasedMarker
   ? never
   : '~input' extends keyof E
     ? PayloadMember<E['~input'] extends readonly [infer I] | undefined ? I : never>
-    : MemberOrAbsent<E, 'payload'>
+    : WithoutDates<MemberOrAbsent<E, 'payload'>>
 /** A `payload` member, which is optional if it may be `undefined`. */
 type PayloadMember<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
 
@@ -117,11 +138,12 @@ export interface Envelope {
  * - `payload` is an optional JSON value, string or `Uint8Array`.
  * - `metadata` is an optional JSON value or `Uint8Array`.
  *
- * Values that JSON would change or drop without notice, such as `NaN` or a `Map`, are rejected.
+ * Values that JSON would change or drop without notice, such as `NaN`, a `Date` or a `Map`, are rejected.
  * `docs/reference/appending.md` lists them.
  */
 export type NewEvent<E extends EventType = EventType> = E extends EventType
-  ? Envelope & { readonly fact: E['fact'] } & AppendedPayload<E> & MemberOrAbsent<E, 'metadata'>
+  ? Envelope & { readonly fact: E['fact'] } & AppendedPayload<E> &
+      WithoutDates<MemberOrAbsent<E, 'metadata'>>
   : never
 
 /**

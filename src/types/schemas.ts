@@ -1,5 +1,5 @@
 // Payload schemas, and the event types that are inferred from them.
-import type { AnyEvents, Bytes, EventType } from './events.js'
+import type { AnyEvents, Bytes, EventType, HasDate } from './events.js'
 import type { CheckedDeclaration, DeclarationOf, Personal, WithPersonal } from './personal.js'
 
 /**
@@ -43,13 +43,17 @@ export type Schemas = { readonly [fact: string]: StandardSchemaV1 }
 
 type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['input']
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
+type AcceptedInput<S extends StandardSchemaV1> =
+  true extends HasDate<OutputOf<S>>
+    ? 'The schema returns a Date, which an append refuses. Let it return a string, as z.iso.datetime() does.'
+    : InputOf<S>
 
 /**
  * The event union that a set of schemas describes. Use it to type folds and functions that you define apart from the
  * store. If the store declares personal data, pass that declaration too: `EventsOf<typeof schemas, typeof personal>`.
  *
- * `append()` accepts each schema's input type. Reads return its output type as JSON preserves it, so a `Date` becomes a
- * string.
+ * `append()` accepts each schema's input type. Reads return its output type as JSON preserves it. That output must
+ * have no `Date`.
  *
  * @example
  * ```ts
@@ -75,7 +79,7 @@ export type EventsOf<S extends Schemas, P extends Personal = never> = {
       // biome-ignore lint/suspicious/noExplicitAny: this accepts folds and functions with or without a metadata type
       readonly metadata?: any
       /** The payload type that `append()` accepts, wrapped in a tuple. This member exists only in the type. */
-      readonly '~input'?: readonly [InputOf<S[F]>]
+      readonly '~input'?: readonly [AcceptedInput<S[F]>]
     },
     P
   >
@@ -95,7 +99,7 @@ export type CheckedPersonal<
     : CheckedDeclaration<P, EventsOf<S>>
   : DeclarationOf<Events>
 
-/** The type of a value after it is stored and read back. For example, a `Date` becomes a string. */
+/** The type of a value after it is stored and read back. For example, a `URL` becomes a string. */
 type AfterStorage<T> = 0 extends 1 & T ? T : T extends Uint8Array ? Bytes : AfterJson<T>
 type AfterJson<T> = T extends string | number | boolean | null | undefined
   ? T

@@ -1,6 +1,7 @@
 // The metadata members that name an event's cause and its correlation.
 
 import { isRecord } from '../../base/describe.js'
+import { instanceProblem } from '../../base/lost-in-json.js'
 import { withFields } from '../../log/append/event-packer.js'
 import { isAmbiguous, parseExact } from '../../log/codec/exact-numbers.js'
 import { JsonText } from '../../log/codec/json.js'
@@ -61,6 +62,8 @@ export function asEffects(events: unknown, cause: Identified): unknown {
     if (!isRecord(event)) return event
     const metadata = (event as { readonly metadata?: unknown }).metadata ?? {}
     if (!isRecord(metadata) || 'toJSON' in metadata || 'rawJSON' in metadata) return event
+    // A copy would hide that the append must refuse it.
+    if (instanceProblem(metadata) !== undefined) return event
     const lacks = (members: readonly string[]): boolean =>
       valuesOf(metadata, members).every((value) => value === undefined)
     const marked = {

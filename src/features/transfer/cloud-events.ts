@@ -22,6 +22,7 @@ import {
   isJsonType,
   jsonLine,
   ofExport,
+  readableType,
   textOf,
   typeOfCopy,
 } from './format.js'
@@ -220,6 +221,7 @@ export function readCloudEvent(
     ...payloadOf(given, data, sequence !== undefined),
   }
   if (own.redacted != null) event.contentType = typeOfCopy(event, own.redacted)
+  if (sequence !== undefined && event.contentType) event.contentType = readableType(event)
   if (own.clock !== undefined) event.clock = Uint8Array.from(Buffer.from(String(own.clock), 'hex'))
   else if (given.time != null) event.clock = clockOfTime(given.time, nameOf('time'))
   if (own.tags !== undefined) event.tags = parsedTags(own.tags)

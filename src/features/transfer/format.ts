@@ -2,12 +2,15 @@
 
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
-import { parseJson } from '../../base/platform.js'
+import { MAX_BYTES_OF } from '../../base/limits.js'
+import { parseJson, stringifyJson } from '../../base/platform.js'
+import { isUint8 } from '../../base/validate/bytes.js'
 import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../../base/validate/clock.js'
 import type { Fields } from '../../base/validate/options.js'
 import { readTime, type TextTime } from '../../base/validate/time.js'
 import { JsonText } from '../../log/codec/json.js'
-import { JSON_TYPE } from '../../log/codec/payload.js'
+import { BYTES_TYPE, DECLARED_JSON, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { isTooDeep, whyUnreadable } from '../../log/codec/unreadable.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { JSON_ENVELOPE_TYPE, splitJson } from '../../log/personal/codec/envelope.js'
 import type { StoredFields } from '../../log/read/event.js'
@@ -75,16 +78,29 @@ export function typeOfCopy(
 }
 
 /**
+ * Returns the content type for an exported event. Earlier releases accepted bytes that cannot be read as their type
+ * says. They are imported as plain bytes, with that type as a parameter.
+ */
+export function readableType({ contentType, payload }: Fields<'contentType' | 'payload'>): unknown {
+  if (typeof contentType !== 'string' || !isUint8(payload)) return contentType
+  if (whyUnreadable(payload, contentType, kindOf(contentType)) === undefined) return contentType
+  if (contentType === JSON_TYPE) return DECLARED_JSON
+  const type = `${BYTES_TYPE}; declared=${stringifyJson(contentType)}`
+  return Buffer.byteLength(type) <= MAX_BYTES_OF.contentType ? type : BYTES_TYPE
+}
+
+/**
  * Up to this size, JSON is validated with `JSON.parse()`, which beats the scanner on long strings, but is far slower on
  * many values.
  */
 const PARSED_BYTES = 64 * 1024
 
-/** Returns stored JSON as one line, or undefined if the bytes are not valid JSON. */
+/** Returns stored JSON as one line, or undefined if the bytes are not JSON that an import would accept. */
 export function jsonLine(bytes: Bytes): string | undefined {
   if (!isUtf8(bytes)) return undefined
   const text = textOf(bytes)
-  const isValid = bytes.length > PARSED_BYTES ? isJson(bufferOf(bytes)) : parses(text)
+  const isValid =
+    bytes.length > PARSED_BYTES ? isJson(bufferOf(bytes)) : !isTooDeep(bytes) && parses(text)
   return isValid ? inOneLine(text) : undefined
 }
 

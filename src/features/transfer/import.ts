@@ -14,6 +14,7 @@ import { unlessAborted } from '../../base/loop/abort.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
+import { jsonEncoder } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import { isStoredEvent } from '../../log/read/event.js'
 import { readHead } from '../../log/read/single-events.js'
@@ -132,7 +133,7 @@ function eventReader(
     // The result of an event's `toJSON()`, like every CloudEvent, encodes bytes for JSON, so it is read as JSON text.
     return format === 'ndjson' && !('link' in value)
       ? readLine(value)
-      : readText(stringifyJson(value))
+      : readText(textOfObject(value))
   }
 
   let count = 0
@@ -147,6 +148,16 @@ function eventReader(
       throw event.locate(new InputError(error.message.replace(/\.$/, '')))
     }
   }
+}
+
+const encode = jsonEncoder()
+
+/** Returns an event's JSON, or throws if that would change its data. Its times may be dates. */
+function textOfObject(given: { toJSON?: unknown }): string {
+  const event = typeof given.toJSON === 'function' ? given.toJSON() : given
+  for (const member of ['data', 'detail', 'metadata', 'stored' in event ? 'stored' : 'payload'])
+    if (event[member] !== undefined) encode(event[member], member)
+  return stringifyJson(event)
 }
 
 function readPiece(

@@ -3,6 +3,7 @@
 // pause, and does not always say where an error is.
 import { stringifyJson } from '../../base/platform.js'
 import { MAX_DEPTH } from '../../log/codec/json-members.js'
+import { isTooDeep } from '../../log/codec/unreadable.js'
 import { InputError, tooDeep } from './json-text.js'
 
 const LINE_FEED = 0x0a
@@ -329,7 +330,7 @@ export class JsonScanner {
 export const isOfWord = (byte: number): boolean => IS_OF_WORD[byte] === 1
 
 export function isJson(bytes: Buffer): boolean {
-  return new JsonScanner(bytes).scan() === true
+  return new JsonScanner(bytes).scan() === true && !isTooDeep(bytes)
 }
 
 /** Finds the first error in a text that `JSON.parse()` rejected. */

@@ -21,6 +21,7 @@ import {
   isJsonType,
   jsonLine,
   ofExport,
+  readableType,
   textOf,
   typeOfCopy,
 } from './format.js'
@@ -132,6 +133,7 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
       event.encrypt = line.encrypt
     }
     const checkpoint = checkpointOf(line)
+    if (checkpoint !== undefined && event.contentType) event.contentType = readableType(event)
     const identity = identify(line, event.clock as Bytes | undefined, json)
     event.id = identity.id
     return {

@@ -4,10 +4,14 @@ import { describe } from '../../base/describe.js'
 import { invalidArgument, payloadDecode } from '../../base/errors.js'
 import { parseJson } from '../../base/platform.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { whyUnreadable } from './unreadable.js'
 
 export const JSON_TYPE = 'application/json'
 export const BYTES_TYPE = 'application/octet-stream'
 export const TEXT_TYPE = 'text/plain'
+
+/** The content type of bytes that were labelled as JSON, but that the store cannot read as that. */
+export const DECLARED_JSON = `${BYTES_TYPE}; declared=json`
 
 /** Returns the kind of payload that a content type denotes. Its parameters do not matter. */
 export function kindOf(contentType: string): number {
@@ -42,7 +46,12 @@ export function checkPayloadKind(
       "is '', which is allowed only without a payload",
     )
   }
-  if (bytes || kind === PAYLOAD_KIND.json) return
+  if (bytes) {
+    const problem = whyUnreadable(payload as Uint8Array, contentType, kind)
+    if (problem === undefined) return
+    throw invalidArgument(`${event.argument}.payload`, problem)
+  }
+  if (kind === PAYLOAD_KIND.json) return
   if (kind === PAYLOAD_KIND.text && typeof payload === 'string') return
   const wanted = kind === PAYLOAD_KIND.text ? 'a string or a Uint8Array' : 'a Uint8Array'
   throw invalidArgument(

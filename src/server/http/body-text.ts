@@ -1,7 +1,7 @@
 // Reads the body of a request as text in UTF-8. Other bytes are converted if a byte-order mark or a charset states their encoding.
 import { isUtf8 } from 'node:buffer'
 import type { TextDecoder } from 'node:util'
-import { decoderFor, markedEncodingOf } from '../../base/decoding.js'
+import { charsetOf, decoderFor, markedEncodingOf } from '../../base/decoding.js'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
@@ -9,12 +9,10 @@ import { transcoded, UnreadableInput } from '../../features/transfer/text.js'
 import { HttpError } from '../core/problem.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 
-const CHARSET = /;\s*charset="?([^\s";]+)/i
-
 /** Returns valid UTF-8 without a byte-order mark. `limit` applies both before and after the conversion. */
 export async function readText(exchange: HttpExchange, limit?: number): Promise<Buffer> {
   const body = await exchange.body(limit)
-  const charset = CHARSET.exec(exchange.headers['content-type'] ?? '')?.[1]?.toLowerCase()
+  const charset = charsetOf(exchange.headers['content-type'] ?? '')
   if (markedEncodingOf(body) === undefined && !charset?.startsWith('utf-16')) {
     // JSON is UTF-8 whatever its label says (RFC 8259, section 11), and some clients label all bodies as ISO-8859-1.
     if (isUtf8(body)) return body

@@ -9,7 +9,8 @@ import type { ImportedEvent } from '../../features/transfer/format.js'
 import { JsonScanner } from '../../features/transfer/json-scanner.js'
 import { InputError } from '../../features/transfer/json-text.js'
 import { JsonText } from '../../log/codec/json.js'
-import { kindOf } from '../../log/codec/payload.js'
+import { JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { whyUnreadable } from '../../log/codec/unreadable.js'
 import { storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Store } from '../../store.js'
@@ -97,8 +98,10 @@ async function readBinary({ headers, turns }: HttpExchange, body: Buffer): Promi
 
 async function payloadOf(body: Buffer, contentType: string, owner: TurnOwner): Promise<unknown> {
   const kind = kindOf(contentType)
-  if (kind !== PAYLOAD_KIND.json)
-    return kind === PAYLOAD_KIND.text && isUtf8(body) ? body.toString() : body
+  // JSON has no other charset than UTF-8, whatever its label says.
+  const problem = whyUnreadable(body, kind === PAYLOAD_KIND.json ? JSON_TYPE : contentType, kind)
+  if (problem !== undefined) throw invalidArgument('body', problem)
+  if (kind !== PAYLOAD_KIND.json) return kind === PAYLOAD_KIND.text ? body.toString() : body
   if (isUtf8(body) && (await scanInTurns(new JsonScanner(body), owner)))
     return new JsonText(body.toString().trim())
   throw invalidArgument(

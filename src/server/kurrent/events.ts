@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { isJson } from '../../features/transfer/json-scanner.js'
 import { JsonText } from '../../log/codec/json.js'
-import { BYTES_TYPE, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { BYTES_TYPE, DECLARED_JSON, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { bareEvent, storedBytes } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
@@ -14,9 +14,6 @@ import type { ProposedEvent } from './messages/proposed-event.js'
 import { commitOf, END, type EventRecord, propertyOf, textOf, uuidOf } from './messages/shared.js'
 import { baseOf, isMetastream, LINK_TYPE, TOMBSTONE_TYPE } from './names.js'
 
-/** The content type for data that a client labels as JSON although it is not. The Python client uses that label by default. */
-const DECLARED_JSON = `${BYTES_TYPE}; declared=json`
-
 export const NS_PER_TICK = 100n
 
 export const asBuffer = (bytes: Uint8Array): Buffer =>
@@ -25,6 +22,7 @@ export const asBuffer = (bytes: Uint8Array): Buffer =>
 const hasJson = (bytes: Uint8Array): boolean =>
   bytes.length > 0 && isUtf8(bytes) && isJson(asBuffer(bytes))
 
+/** Data may be labelled as JSON although it is not. The Python client uses that label by default. */
 export function contentTypeOf(data: Uint8Array, isCalledJson: boolean): string {
   if (!isCalledJson) return BYTES_TYPE
   return hasJson(data) ? JSON_TYPE : DECLARED_JSON

@@ -1,0 +1,68 @@
+// Finds the dates and instances that JSON accepts, but that would not be read back as they were given. 'tetralog/client'
+// uses this file too, so it must not import from Node.js.
+
+export const DATE_REFUSED =
+  'is a Date, which would be read back as a string: pass date.toISOString(), and declare it as a string, in zod with z.iso.datetime()'
+
+const sourceOf = (code: unknown): string =>
+  typeof code === 'function' ? Function.prototype.toString.call(code) : ''
+
+/** Whether a date has a `toJSON()` of the program's own, rather than the built-in one of any realm. */
+export function hasOwnToJson({ toJSON }: { toJSON?: unknown }): boolean {
+  if (typeof toJSON !== 'function') return false
+  return toJSON.name !== 'toJSON' || !/\[native code\]\s*\}$/.test(sourceOf(toJSON))
+}
+
+/** Matches the use of a private member, also as TypeScript, esbuild, Babel and SWC compile it for older runtimes. */
+const PRIVATE_MEMBER = /\bthis\.#|_(?:class_?private_?field|private(?:Add|Get))/i
+
+/** What the instances of a class inherit. */
+interface Inherited {
+  /** The names of getters and other values. */
+  readonly values: readonly string[]
+  readonly hasMethods: boolean
+  readonly hasPrivateMembers: boolean
+}
+
+const examined = new WeakMap<object, Inherited | undefined>()
+
+/** Whether this is `Object.prototype` or `Array.prototype` of any realm. */
+const isBuiltIn = (prototype: object): boolean =>
+  Array.isArray(prototype) || Object.hasOwn(prototype, 'isPrototypeOf')
+
+/** Returns undefined for the prototype of a plain object or array. */
+function inheritedFrom(prototype: object): Inherited | undefined {
+  if (isBuiltIn(prototype)) return undefined
+  const inherited = { values: [] as string[], hasMethods: false, hasPrivateMembers: false }
+  for (let at = prototype; at !== null && !isBuiltIn(at); at = Object.getPrototypeOf(at)) {
+    for (const [name, { value, get }] of Object.entries(Object.getOwnPropertyDescriptors(at))) {
+      if (typeof value === 'function') {
+        inherited.hasMethods ||= name !== 'constructor'
+        inherited.hasPrivateMembers ||= PRIVATE_MEMBER.test(sourceOf(value))
+      } else if (get !== undefined || value !== undefined) inherited.values.push(name)
+    }
+  }
+  return inherited
+}
+
+function lostMembers(instance: object, inherited: Inherited): string | undefined {
+  const value = inherited.values.find((name) => !Object.hasOwn(instance, name))
+  if (value !== undefined) return `its inherited member '${value}'`
+  if (inherited.hasPrivateMembers) return 'its private members'
+  if (Array.isArray(instance)) return undefined
+  const [stored, own] = [Object.keys(instance), Reflect.ownKeys(instance)]
+  if (own.length > stored.length)
+    return `its hidden member '${String(own.find((key) => !stored.includes(key as string)))}'`
+  return stored.length === 0 && inherited.hasMethods ? 'all of its content' : undefined
+}
+
+/** Says why an object without a `toJSON()` is refused, if it is an instance with more data than its own properties. */
+export function instanceProblem(instance: object): string | undefined {
+  const prototype: object | null = Object.getPrototypeOf(instance)
+  if (prototype === null || prototype === Object.prototype) return undefined
+  if (!examined.has(prototype)) examined.set(prototype, inheritedFrom(prototype))
+  const inherited = examined.get(prototype)
+  const lost = inherited && lostMembers(instance, inherited)
+  if (lost === undefined) return undefined
+  return `is an instance of ${prototype.constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`
+}
