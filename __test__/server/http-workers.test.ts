@@ -70,6 +70,19 @@ test('the first effect of a step stands, until a reset asks for new ones', async
   expect((await store.stream('mail').toArray()).map(({ payload }) => payload)).toEqual([1, 3, 5])
 })
 
+test('only after a reported failure may a step store another fact', async () => {
+  const { store, post } = await jobs()
+  await store.append(PLACED)
+  const append = (fact: string) => post('jobs/append?position=0', { entity: 'invoice', fact })
+  const [{ lease }] = await post('jobs/receive', { waitMs: 20_000 })
+  await append('failed')
+  expect(await append('charged')).toMatchObject({ duplicate: true, version: 0 })
+  await post('jobs/settle', { retry: [lease] })
+  await post('jobs/receive', { waitMs: 20_000 })
+  expect(await append('charged')).toMatchObject({ duplicate: false, version: 1 })
+  expect(await append('waived')).toMatchObject({ duplicate: true, version: 1 })
+})
+
 test('a long poll ends when its client leaves, and when the server stops', async () => {
   const { store, post, raw, close } = await jobs()
   const receive = vi.spyOn(embeddedContextOf(store).pullConsumers, 'receive')

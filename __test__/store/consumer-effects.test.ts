@@ -69,6 +69,8 @@ const failing = (error: Error) => (left: number) => left > 0 && Promise.reject(e
 test.each([
   ['an error', new Error('timeout'), {}],
   ['RetryLater', new RetryLater(1), {}],
+  ['an error of a worker', new Error('timeout'), { distribute: true }],
+  ['RetryLater of a worker', new RetryLater(1), { distribute: true }],
   ['RetryLater in a timer', new RetryLater(1), { due: { afterMs: 0 } }],
 ])('after %s, a handler may store another fact, and stores each once', async (_, error, more) => {
   const store = await memoryStore()

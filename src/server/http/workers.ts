@@ -5,6 +5,7 @@ import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
 import { withFormerPaths } from '../../features/consumers/due.js'
 import { EventDelivery } from '../../features/consumers/handler/delivery.js'
+import { SETTLE } from '../../features/consumers/pull/calls.js'
 import { type LeasedEvents, passOnEvents } from '../../features/consumers/pull/leased-events.js'
 import { PULL_OPTIONS, SETTLEMENT_LISTS } from '../../features/consumers/pull/options.js'
 import { generationOf } from '../../features/consumers/run/start.js'
@@ -118,9 +119,20 @@ export async function appendEffects(call: HttpCall): Promise<void> {
   const cause = await eventOf(call)
   const name = parameters.get('name') as string
   const context = contextOf(store, 'append')
-  if ((await readRecord(context.state, name)) === undefined) throw noConsumer(name)
+  const record = await readRecord(context.state, name)
+  if (record === undefined) throw noConsumer(name)
   const generation = await generationOf(contextOf(store, 'consumers').session, name)
-  const { append } = new EventDelivery({ context, name, generation, lineage: false }, cause, 1)
+  const failedUpTo = async () =>
+    record.pull === undefined
+      ? -1
+      : ((await context.writer.call(SETTLE, { name, entries: [], about: cause.position }))
+          .failedUpTo ?? -1)
+  const { append } = new EventDelivery(
+    { context, name, generation, lineage: false },
+    cause,
+    1,
+    failedUpTo,
+  )
   const { events, ...options } = body
   const receipt = await append(events, {
     ...(options as AppendOptions),

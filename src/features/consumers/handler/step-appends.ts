@@ -7,11 +7,13 @@ import type { StoreContext } from '../../../log/context.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import type { NewEvent, Receipt } from '../../../types/index.js'
 
-/** `failedUpTo` is the last position that an attempt appended before it threw, or -1. */
+/** The last position that an attempt appended before it threw, or -1. A function looks it up only if it is needed. */
+export type FailedUpTo = number | (() => Promise<number>)
+
 export async function appendStep(
   context: StoreContext,
   stepKey: Uint8Array,
-  failedUpTo: number,
+  failedUpTo: FailedUpTo,
   events: unknown,
   options: unknown,
 ): Promise<Receipt> {
@@ -29,13 +31,14 @@ async function supersedes(
   { session }: StoreContext,
   next: Uint8Array,
   { position, count }: Receipt,
-  failedUpTo: number,
+  failedUpTo: FailedUpTo,
   events: unknown,
 ): Promise<boolean> {
-  if (position > failedUpTo && (await receiptFor(session, next)) === undefined) return false
   const positions = Array.from({ length: count }, (_, nth) => position + nth)
   const stored = new Set((await readEvents(session, positions, false)).map((event) => event?.fact))
   // The fact of a deleted event is not known, and a retry must not bring that event back.
   if (stored.has(undefined)) return false
-  return ([events].flat() as NewEvent[]).some(({ fact }) => !stored.has(fact))
+  if (([events].flat() as NewEvent[]).every(({ fact }) => stored.has(fact))) return false
+  const hasFailed = position <= (typeof failedUpTo === 'number' ? failedUpTo : await failedUpTo())
+  return hasFailed || (await receiptFor(session, next)) !== undefined
 }

@@ -58,6 +58,7 @@ export type Grant = readonly [
   attempt: number,
   leaseId: number,
   mustReport?: boolean,
+  failedUpTo?: number,
 ]
 
 /** The consumer's `position` and `live`, as its workers show them. */
@@ -112,6 +113,8 @@ export interface SettleRequest {
   readonly worker?: WorkerIdentity | undefined
   /** The id of a worker that is closing. Its remaining leases are released. */
   readonly leaving?: string | undefined
+  /** The position of a leased event, for which the reply is to have `failedUpTo`. */
+  readonly about?: number | undefined
 }
 
 /** `ignored` means that the entry had no effect, for example because its lease had expired. */
@@ -120,6 +123,8 @@ export type EntryResult = FailureAction | 'ok' | 'ignored'
 export interface SettleReply extends PullStatus {
   /** One result for each entry, in the same order. */
   readonly results: readonly EntryResult[]
+  /** See `KeyRecord`. */
+  readonly failedUpTo?: number | undefined
 }
 
 export const SETTLE: CallDeclaration<SettleRequest, SettleReply> = {

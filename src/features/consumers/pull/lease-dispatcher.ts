@@ -140,6 +140,10 @@ export class LeaseDispatcher implements DeliveryStrategy {
     })
   }
 
+  failedUpTo(position: number): number | undefined {
+    return this.#leases.failedUpTo(position)
+  }
+
   /** Applies a settlement. Returns undefined if the run has ended. */
   settle({ entries, worker, leaving }: SettleRequest): Promise<EntryResult[] | undefined> {
     return this.#mutex.run(async () => {

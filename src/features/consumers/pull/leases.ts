@@ -111,7 +111,13 @@ export class EventLeases {
   grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
     this.#begin(key, ++this.#lastId, worker, !reportsStart)
     key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
-    return [key.nextPosition, key.attempts + 1, this.#lastId, key.record?.isExpiry === true]
+    const { isExpiry = false, failedUpTo = -1 } = key.record ?? {}
+    return [key.nextPosition, key.attempts + 1, this.#lastId, isExpiry, failedUpTo]
+  }
+
+  /** For a leased event, the last position that its failed attempts may have appended. */
+  failedUpTo(position: number): number | undefined {
+    return this.#active.get(position)?.key.record?.failedUpTo
   }
 
   #begin(key: Key, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
@@ -202,7 +208,8 @@ export class EventLeases {
     }
     this.#end(lease, [])
     if (action === 'release') state.schedule.release(key)
-    else if (action === 'defer') retries.defer(key, entry)
+    else if (action === 'defer')
+      retries.defer(key, { ...entry, failedUpTo: entry.failedUpTo ?? key.record?.failedUpTo })
     else {
       const message = shortened(String(entry.error ?? UNEXPLAINED))
       const outcome = retries.failed(key, {
@@ -211,6 +218,10 @@ export class EventLeases {
         summary: entry.errorSummary,
         error: message,
         isOwnMessage: entry.error === undefined || undefined,
+        // Only a worker with a handler says what it has appended.
+        failedUpTo: lease.worker?.isDistributed
+          ? entry.failedUpTo
+          : state.context.session.native.newest(),
       })
       // A worker with a handler reports this itself, and one that asks for parking knows of it.
       if (outcome === 'park' && action !== 'park' && !lease.worker?.isDistributed)

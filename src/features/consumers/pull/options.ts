@@ -260,7 +260,13 @@ export function entriesOf(
   return entries
 }
 
-export function checkSettle({ name, entries, worker, leaving }: SettleRequest): SettleRequest {
+export function checkSettle({
+  name,
+  entries,
+  worker,
+  leaving,
+  about,
+}: SettleRequest): SettleRequest {
   refuseTooMany(entries.length)
   for (const entry of entries) {
     const { position, action, retryAt = 0, retryAfterMs = 0, longestMs = 0 } = entry
@@ -268,10 +274,11 @@ export function checkSettle({ name, entries, worker, leaving }: SettleRequest): 
       if (text !== undefined && (typeof text !== 'string' || shortened(text) !== text))
         throw invalidArgument('settlement.error', 'must be summarised in a short text')
     positionOf(position, 'settlement')
+    if (entry.failedUpTo !== undefined) positionOf(entry.failedUpTo, 'settlement')
     oneOf(action, 'settlement', ACTIONS)
     if (action !== 'done' && entry.leaseId === undefined) throw leaseMissing('settlement', position)
     if (!Number.isFinite(retryAt + retryAfterMs + longestMs))
       throw invalidArgument('settlement.retryAt', 'must be a time')
   }
-  return { name: consumerName(name), entries, worker: checkWorker(worker), leaving }
+  return { name: consumerName(name), entries, worker: checkWorker(worker), leaving, about }
 }

@@ -127,7 +127,9 @@ export class PullRun {
     if (request.to === 'settle') {
       const results = await dispatcher.settle(request)
       if (results && request.leaving !== undefined) await this.#consumer.saved()
-      return results && { results, ...this.#status }
+      const failedUpTo =
+        request.about === undefined ? undefined : dispatcher.failedUpTo(request.about)
+      return results && { results, failedUpTo, ...this.#status }
     }
     if (request.worker === undefined) {
       this.#polledAt = now()

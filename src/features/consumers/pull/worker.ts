@@ -257,12 +257,12 @@ export class Worker implements Consumer {
 
   async #handle(
     event: RecordedEvent,
-    [position, attempt, leaseId]: Grant,
+    [position, attempt, leaseId, , failedUpTo]: Grant,
     received: ReceiveReply,
   ): Promise<void> {
     const { context, name, handler, options } = this.#job
     const origin = { context, name, generation: received.generation, lineage: options.lineage }
-    const delivery = new EventDelivery(origin, event, attempt)
+    const delivery = new EventDelivery(origin, event, attempt, failedUpTo)
     const lease = { position, leaseId }
     const tracked = trackAttempt(context, event)
     this.#running++
@@ -279,15 +279,16 @@ export class Worker implements Consumer {
       const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
       if (!this.#handlers.end(delivery)) return
       if (delivery.signal.aborted) return this.#leases.report({ ...lease, action: 'release' })
+      const failed = { ...lease, failedUpTo: delivery.appendedUpTo }
       if (deferral) {
         this.#failures.deferred({ event, attempt, error })
-        return this.#leases.report({ ...lease, action: 'defer', ...deferral })
+        return this.#leases.report({ ...failed, action: 'defer', ...deferral })
       }
       if (this.#failures.skips(event, error))
         return this.#leases.report({ ...lease, action: 'done' })
       const errorSummary = tracked && impersonalSummary(error)
       this.#leases.report(
-        { ...lease, action: ACTIONS[causeOf(error, event)], error: message, errorSummary },
+        { ...failed, action: ACTIONS[causeOf(error, event)], error: message, errorSummary },
         (result) => {
           const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
           this.#failures.report({ event, attempt, error }, outcome, tracked?.use)
