@@ -165,7 +165,7 @@ describe('an append', () => {
     for (const [expected, packed] of [
       [undefined, [0, 0]],
       ['any', [1, 0]],
-      ['none', [2, 0]],
+      ['none', [5, 0]],
       [-1, [2, 0]],
       ['exists', [3, 0]],
       [0, [4, 0]],
@@ -184,7 +184,7 @@ describe('an append', () => {
       ['__proto__']: -1,
     })
     expect(encode([], { expect: map }).map).toEqual([
-      ['a', 2, 0],
+      ['a', 5, 0],
       ['b', 4, 4],
       ['__proto__', 2, 0],
     ])
