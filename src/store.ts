@@ -2,7 +2,7 @@
 // that holds the parts of an open store. The TSDoc comments are the source of the generated API reference.
 
 import { inspect } from 'node:util'
-import { FIND_HIDDEN, type FindHidden } from './base/adapter-keys.js'
+import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from './base/adapter-keys.js'
 import { fromNative, invalidArgument } from './base/errors.js'
 import { type OpenTarget, PROJECT_INTO } from './base/projection-target.js'
 import { withCallerStack } from './base/rejection.js'
@@ -30,6 +30,7 @@ import { project } from './features/folds/projection.js'
 import { indexesOf } from './features/indexes/indexes.js'
 import { lineageOf } from './features/lineage/lineage.js'
 import { listProblems } from './features/problems/problems.js'
+import { forgetSchemas } from './features/schemas/opening.js'
 import { snapshotsOf } from './features/snapshots/snapshots.js'
 import { backUp } from './features/transfer/backup.js'
 import { exportEvents } from './features/transfer/export.js'
@@ -71,6 +72,7 @@ import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { openWithKeys, protect } from './open/protect.js'
 import { repair } from './open/repair.js'
+import { withSchemas } from './open/schemas.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
 import type {
@@ -243,6 +245,11 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
         this.#context.watchDecide = watcher
       },
     })
+    Object.defineProperty(Store.prototype, ADMIT_EVENT, {
+      value(this: Store, event: RecordedEvent): void {
+        Store.#contextOf(this, 'load').session.requiredFields?.admit(event)
+      },
+    })
     Object.defineProperty(Store.prototype, FIND_HIDDEN, {
       value(this: Store, ...given: Parameters<FindHidden>) {
         return findHidden(Store.#contextOf(this, 'aggregateStream'), ...given)
@@ -332,7 +339,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     const P extends Personal = Personal,
   >(
     path: string | URL,
-    options?: StoreOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
+    options?: StoreOptions<CheckedPersonal<P, S, Events>> & {
+      readonly schemas?: S | false | undefined
+    },
   ): Promise<Store<Events>>
   static async open<Events extends EventType>(
     path: string | URL,
@@ -345,7 +354,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       (checked) => openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
     )
-    return new Store<Events>(INTERNAL, await opening)
+    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
   }
 
   /**
@@ -389,7 +398,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     const P extends Personal = Personal,
   >(
     url: OneOrMore<string | URL>,
-    options?: ConnectOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
+    options?: ConnectOptions<CheckedPersonal<P, S, Events>> & {
+      readonly schemas?: S | false | undefined
+    },
   ): Promise<Store<Events>>
   static async connect<Events extends EventType>(
     url: OneOrMore<string | URL>,
@@ -401,7 +412,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       connectTo,
     )
-    return new Store<Events>(INTERNAL, await opening)
+    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
   }
 
   /**
@@ -433,7 +444,9 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     S extends Schemas = Schemas,
     const P extends Personal = Personal,
   >(
-    options?: MemoryOptions<CheckedPersonal<P, S, Events>> & { readonly schemas?: S | undefined },
+    options?: MemoryOptions<CheckedPersonal<P, S, Events>> & {
+      readonly schemas?: S | false | undefined
+    },
   ): Promise<Store<Events>>
   static async memory<Events extends EventType>(
     options?: MemoryOptions<unknown>,
@@ -444,7 +457,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       (checked) => openWithKeys(undefined, checked, openMemory),
     )
-    return new Store<Events>(INTERNAL, await opening)
+    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
   }
 
   /**
@@ -602,7 +615,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * @param events One event, or an array of events. Each needs an `entity` and a `fact`.
    * @param options `expect` and `unless` for optimistic concurrency, and a stricter `durability`.
    * @throws {TetralogError} The errors of `append()`. `ERR_INVALID_ARGUMENT` on a remote store or a cluster node, and
-   *   if the append would have to wait for an asynchronous schema, a data key or a search of encrypted fields.
+   *   if the append would have to wait for a data key or a search of encrypted fields.
    */
   appendSync<E extends EventType = StoreEvents<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
@@ -1620,8 +1633,28 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    * ```
    */
   async serve(options?: ServeOptions): Promise<Serving> {
-    const { serving } = await serve(Store.#contextOf(this, 'serve'), serveOptions(options))
+    const context = Store.#contextOf(this, 'serve')
+    const settings = serveOptions(options)
+    const schemas = settings.schemas ?? (context.skipsSchemas ? false : undefined)
+    const { serving } = await serve(context, { ...settings, schemas })
     return strictMethods(serving)
+  }
+
+  /**
+   * Removes the store's record that its facts have schemas, so that programs, servers and commands may write without
+   * them again. Call it once no program has schemas any more, because each that has them renews the record at its start.
+   * It needs the permission `admin`.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * await using store = await Store.open('data', { schemas: false })
+   * await store.forgetSchemas()
+   * ```
+   */
+  async forgetSchemas(): Promise<void> {
+    await forgetSchemas(Store.#contextOf(this, 'forgetSchemas'))
   }
 
   /**

@@ -31,7 +31,6 @@ const formerly = { held: { [field]: otherField }, blocked: { [field]: otherField
 const vault = personal && (await Store.open(place.vault, { shared: true }))
 const options = {
   schemas,
-  onMissingField: 'fail',
   ...(otherField && { formerly }),
   ...(hasChannel && { upcast }),
   ...(personal && {

@@ -32,6 +32,8 @@ export interface Deployment {
   readonly personal: Personal | undefined
   /** Replaces `personal` at each opening. If it returns undefined, the process has no keys. */
   declarationOf?: (machine: Machine) => Personal | undefined
+  /** Opens a machine's store, with the options of a release that it chooses. */
+  deploy?: (machine: Machine, open: (options: object) => Promise<Store>) => Promise<Store>
   /** The most by which a machine's clock is wrong. */
   readonly skewMs: number
 }
@@ -64,13 +66,14 @@ export class Machine {
 
   /** Opens the store in the current process. It can be called again after a failure. */
   async open(): Promise<Store> {
-    const { personal, declarationOf = () => personal } = this.#deployment
+    const { personal, declarationOf = () => personal, deploy } = this.#deployment
     const own = sim.current.local(opened)
     if (personal) own.vault ??= await this.#open('vault', {})
     const declared = declarationOf(this)
     const { formerly, ...facts } = withRenames(declared)
     const encryption = declared && { keys: MASTER_KEY, vault: own.vault, ...facts }
-    own.store = await this.#open('store', { encryption, formerly })
+    const open = (options: object) => this.#open('store', { encryption, formerly, ...options })
+    own.store = await (deploy?.(this, open) ?? open({}))
     return own.store
   }
 

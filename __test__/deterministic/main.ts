@@ -11,6 +11,7 @@ import { declarations } from './workloads/declarations.js'
 import { encryption } from './workloads/encryption.js'
 import { operator } from './workloads/operator.js'
 import { resets } from './workloads/resets.js'
+import { schemas } from './workloads/schemas.js'
 import { tables } from './workloads/tables.js'
 
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
@@ -24,6 +25,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   operator,
   declarations,
   tables,
+  schemas,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -52,7 +52,7 @@ export async function memoryStore(options?: { maxPayloadBytes?: number }): Promi
 /** Gives a client of a store, whose `close()` closes both. The server runs in this thread, which saves starting one. */
 async function inWay(
   store: Store,
-  { formerly, upcast, schemas, onMissingField, encryption }: StoreOptions = {},
+  { formerly, upcast, schemas, encryption }: StoreOptions = {},
 ): Promise<Store> {
   if (WAY !== 'connected') return store
   const { listen } = await import('../../src/server/listen.js')
@@ -62,7 +62,6 @@ async function inWay(
     formerly,
     upcast,
     schemas,
-    onMissingField,
     encryption,
   })
   const closeClient = client.close.bind(client)

@@ -33,9 +33,9 @@ const TABLE: Record<Permission, string> = {
     readEncryptedRanges readUnpurged readSetAside journalUntil copiesUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    noteNeed notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone`,
+    noteNeed noteCheckedSchemas notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
+    setSchemaFacts releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { MemoryBudget, Reservation } from '../../src/base/loop/memory-budget.js'
-import { packingBudget, TurnBudget } from '../../src/base/loop/turn-budget.js'
+import { TurnBudget } from '../../src/base/loop/turn-budget.js'
 import { endsOf } from '../../src/log/append/packed.js'
 import { APPEND_CALL } from '../../src/log/calls.js'
 import { ReadTurns } from '../../src/log/read/read-turns.js'
@@ -289,17 +289,4 @@ test('one event is not searched with many filters on the event loop', async () =
   const filters = Array.from({ length: 100 }, (_, email) => ({ payload: { email } }))
   for await (const events of store.subscribe(filters).batches()) if (events.length === 0) break
   expect(reads.mock.results[0]?.value).toBeLessThan(0)
-})
-
-test('an asynchronous schema takes the turns of its append queue', async () => {
-  const validate = async (value: unknown) => ({ value })
-  const store = await Store.memory({
-    schemas: { registered: { '~standard': { version: 1, vendor: 'test', validate } } },
-  })
-  onTestFinished(() => store.close())
-  onTestFinished(() => void vi.restoreAllMocks())
-  vi.spyOn(packingBudget, 'isSpentSampled').mockReturnValue(true)
-  const turns = vi.spyOn(packingBudget, 'nextTurn').mockResolvedValue()
-  await store.append([user(0), user(1)])
-  expect(turns.mock.calls[0]?.[0]).toBe(contextOf(store, 'append').queue)
 })

@@ -1,5 +1,4 @@
 // The schemas of serve-schemas.test.ts.
-import { setTimeout } from 'node:timers/promises'
 import * as z from 'zod'
 
 // biome-ignore lint/style/noDefaultExport: a server reads this export
@@ -8,8 +7,8 @@ export default {
   paid: z.undefined(),
   noted: z.string().default('nothing'),
   doubled: z.number().transform((value) => value * 2),
-  checked: z.number().refine((value) => setTimeout(5, value > 0)),
-  parsed: z.string().refine(async (text) => JSON.parse(text) !== null),
+  checked: z.number().refine((value) => value > 0),
+  parsed: z.string().refine((text) => Promise.resolve(text).then((json) => JSON.parse(json))),
   registered: z.object({ name: z.string() }),
 }
 

@@ -275,7 +275,7 @@ test('payloads that make an asynchronous check throw neither stop the server nor
     return (await fetch(`${url}/events`, { method: 'POST', headers: bearer(token), body })).status
   }
   for (let i = 0; i < 6; i++) expect(await post('PRIVATE')).toBe(400)
-  expect(await post('1')).toBe(201)
+  expect((await fetch(`${url}/events`, { headers: bearer(token) })).status).toBe(200)
   await vi.waitFor(() => expect(serve.logs('warning').length).toBeGreaterThanOrEqual(6), 20_000)
   for (const { message } of serve.logs('warning'))
     expect(message).toMatch(/^A promise was rejected.*schemas-module\.mjs/s)

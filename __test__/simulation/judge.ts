@@ -129,6 +129,7 @@ export class Judge {
     const store = await Store.open(folder, {
       integrity: { keys: keys.join(' ') },
       encryption,
+      schemas: false,
       bucket: this.#run.bucketFor(folder),
       ...options,
     })

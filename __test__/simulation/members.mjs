@@ -199,6 +199,8 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
     const event = { entity: 'member:mistaken', fact: 'joined', payload: { email, name: email } }
     const mistakes = {
       'invalid payload': () => store.append({ ...event, payload: { email: [email], name: email } }),
+      'invalid payload over HTTP': () =>
+        post('/events', JSON.stringify([{ ...event, fact: 'sampled', payload: { place: 7 } }])),
       'no subject': () =>
         store.append({ ...event, fact: 'billed', payload: { floor: 0, address: email } }),
       'plaintext over HTTP': () => post('/events', JSON.stringify([event])),

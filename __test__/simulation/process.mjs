@@ -95,7 +95,9 @@ async function open(given, journal) {
   const store = await despiteOutages(() => Store.open(given.folder, options))
   if (store.damage.length > 0) throw new Error(JSON.stringify(store.damage))
   const { tokens, jwt } = given
-  const { url } = await store.serve({ host: '127.0.0.1', port: 0, tokens, jwt, schemas: SCHEMAS })
+  // The others serve the schemas of their stores, which run in the program's thread.
+  const module = given.lanes.length === 0 || given.by % 2 === 0 ? SCHEMAS : undefined
+  const { url } = await store.serve({ host: '127.0.0.1', port: 0, tokens, jwt, schemas: module })
   return { store, encryption, url }
 }
 

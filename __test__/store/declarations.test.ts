@@ -280,9 +280,9 @@ describe('a renamed field', () => {
     ).upTo()
     expect(seen.sort()).toEqual([0, 2])
     expect(await store.erase('a')).toEqual(erasure(1))
-    await expect((await open(renamed)).append(order('b', { cents: 1 }))).rejects.toThrow(
-      /former name/,
-    )
+    await expect(
+      (await open(renamed, { schemas: false })).append(order('b', { cents: 1 })),
+    ).rejects.toThrow(/former name/)
   })
 
   test('is found by the older release too, and neither a rule nor a redaction misses it silently', async () => {
@@ -340,19 +340,19 @@ describe.each([
   ['a searchable field', { placed: { subject: 'entity', searchable: ['email'] } }],
 ])('a condition on %s', (_, personal) => {
   const lower = z.string().toLowerCase()
-  test.each([
-    ['a schema', lower, 'A@', 'a@'],
-    ['an asynchronous schema', lower.refine(async () => true), 'A@', 'a@'],
-  ])('is refused if %s stores another value', async (_, email, typed, stored) => {
-    const store = await (await releases())(personal, { schemas: { placed: z.object({ email }) } })
-    const event = { entity: 'e', fact, payload: { email: typed } }
-    const append = (email: string | string[], of = fact) =>
-      store.append(event, { unless: { match: { fact: of, payload: { email } } } })
-    await expect(append(typed)).rejects.toThrow(/payload.email is changed by its schema/)
-    await append([typed, stored].flat())
-    await expect(append(stored)).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
-    await append(typed, 'banned')
-  })
+  test.each([['a schema', lower, 'A@', 'a@']])(
+    'is refused if %s stores another value',
+    async (_, email, typed, stored) => {
+      const store = await (await releases())(personal, { schemas: { placed: z.object({ email }) } })
+      const event = { entity: 'e', fact, payload: { email: typed } }
+      const append = (email: string | string[], of = fact) =>
+        store.append(event, { unless: { match: { fact: of, payload: { email } } } })
+      await expect(append(typed)).rejects.toThrow(/payload.email is changed by its schema/)
+      await append([typed, stored].flat())
+      await expect(append(stored)).rejects.toMatchObject({ code: 'ERR_CONDITION_FAILED' })
+      await append(typed, 'banned')
+    },
+  )
 
   test('is refused if it cannot find the items of a list', async () => {
     const store = await (await releases())(personal, {

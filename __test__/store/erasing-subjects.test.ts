@@ -62,9 +62,9 @@ describe('the option append of erase()', () => {
     expect((await store.event(0))?.erased).toBe(false)
   })
 
-  test('may have a schema that answers later', async () => {
+  test('must fit its schema before a key is destroyed', async () => {
     allowWarnings('TETRALOG_STILL_READABLE')
-    const validate = async (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
+    const validate = (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
     const schemas = { erased: { '~standard': { version: 1, vendor: 'test', validate } } } as const
     const { store, vault } = await encryptingStore({ schemas })
     await expect(store.erase('ada', { append: ERASED })).rejects.toThrow(/does not fit/)

@@ -90,6 +90,7 @@ describe('a schema that changes a payload', () => {
   }
   const number = z.number()
   const more = { more: number.default(1) }
+  const renaming = z.object({ id: number, user: number }).partial()
   const people = z.array(z.object({ id: number, rank: number }))
   const ranked = `[{"id":${ADA},"rank":2},{"id":${BOB},"rank":1}]`
 
@@ -106,7 +107,7 @@ describe('a schema that changes a payload', () => {
       '{"a":1.000000000000000001,"more":1}',
     ],
     [
-      z.object({ id: number }).transform(({ id }) => ({ user: id })),
+      renaming.transform(({ id, user }) => ({ user: user ?? id })),
       `{"id":${ADA}}`,
       `{"user":${ADA}}`,
     ],
@@ -125,12 +126,8 @@ describe('a schema that changes a payload', () => {
   test.each([
     [z.object({ id: z.coerce.string() }), `{"id":${ADA}}`, 'id'],
     [z.object({ id: number.transform((id) => id * 2) }), `{"id":${ADA}}`, 'id'],
-    [z.object({ id: number }).transform(({ id }) => ({ user: `${id}` })), `{"id":${ADA}}`, 'user'],
-    [
-      z.object({ a: number, b: number }).transform(({ b }) => ({ c: b })),
-      `{"a":${ADA},"b":${BOB}}`,
-      'c',
-    ],
+    [renaming.transform(({ id }) => ({ user: `${id}` })), `{"id":${ADA}}`, 'user'],
+    [z.record(z.string(), number).transform(({ b }) => ({ c: b })), `{"a":${ADA},"b":${BOB}}`, 'c'],
   ])('is refused if it uses a rounded id (%#)', async (schema, json, member) => {
     await expect(stored(schema, json)).rejects.toMatchObject({
       code: 'ERR_INVALID_ARGUMENT',

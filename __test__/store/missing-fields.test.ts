@@ -2,19 +2,22 @@
 import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import * as yup from 'yup'
 import * as z from 'zod'
+import { z as z3 } from 'zod/v3'
 import { type Failure, type Fold, type RecordedEvent, type Schemas, Store } from '../../index.js'
+import { emmettStore } from '../../src/emmett/index.js'
 import type { SqlFailure } from '../../src/sql/index.js'
 import { given } from '../../src/testing/index.js'
 import { encryptingStore } from '../helpers/encryption.js'
-import { rejected, rejectedArgument } from '../helpers/refusals.js'
+import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, nextWarning } from '../helpers/warnings.js'
 import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
 
-const [WARNING, ERROR] = ['TETRALOG_MISSING_FIELD', 'ERR_MISSING_FIELD'] as const
+const [WARNING, ERROR] = ['TETRALOG_WAITING', 'ERR_MISSING_FIELD'] as const
 const schemas: Schemas = { held: z.object({ seats: z.number() }) }
-const STRICT = { schemas, onMissingField: 'fail' } as const
+const STRICT = { schemas }
 const toSeats = ({ payload }: RecordedEvent) =>
   Object(payload).quantity && { seats: Object(payload).quantity }
 const held = (payload: unknown, entity = 'show:1') => ({ entity, fact: 'held', payload })
@@ -27,58 +30,28 @@ const taken: Fold<number> = {
 }
 
 /** Returns a store whose event at position 1 has a renamed field. */
-async function renamed(fact = 'held'): Promise<string> {
+async function renamed(): Promise<string> {
   const path = temporaryFolder()
   const store = await openStore(path)
   for (const payload of [{ seats: 1 }, { quantity: 3 }, { seats: 2 }])
-    await store.append({ ...held(payload), fact })
+    await store.append(held(payload))
   await store.close()
   return path
 }
 
-/** Returns the field that a fold misses in a payload, which an upcast puts in place of a valid one. */
+/** Returns the field for which a store with this schema refuses to open over a payload. */
 async function missedIn(schema: unknown, payload: unknown): Promise<string | undefined> {
   const path = temporaryFolder()
   const writer = await Store.open(path, { durability: 'none' })
   await writer.append(held(payload))
   await writer.close()
-  await using store = await Store.open(path, { ...STRICT, schemas: { held: schema as never } })
-  const reading = {
-    initial: () => 0,
-    apply: (_: number, event: RecordedEvent) => void event.payload,
-  }
-  return await store.load(reading, 'show:1').then(
-    () => undefined,
+  return Store.open(path, { schemas: { held: schema as never } }).then(
+    (store) => store.close().then(() => undefined),
     (error) => error.field ?? Promise.reject(error),
   )
 }
 
-describe('by default', () => {
-  test('a fold uses the event, and warns once for its fact', async () => {
-    const store = await openStore(await renamed('a'), { schemas: { a: schemas.held as never } })
-    const warnings = await warningsOf(WARNING, async () => {
-      for (const _ of [1, 2]) expect((await store.load(taken, 'show:1')).state).toBeNaN()
-    })
-    expect(warnings).toEqual([
-      expect.stringMatching(/'a' event at position 1 lacks payload\.seats/),
-    ])
-  })
-
-  test('a consumer gets the event, and warns', async () => {
-    const store = await openStore(await renamed('b'), { schemas: { b: schemas.held as never } })
-    const seen: unknown[] = []
-    const warnings = await warningsOf(WARNING, async () => {
-      await (
-        await store.consume('mail', {}, (event) => void seen.push(seatsOf(event)), {
-          from: 'start',
-        })
-      ).upTo()
-    })
-    expect([seen, warnings.length]).toEqual([[1, undefined, 2], 1])
-  })
-})
-
-describe("with onMissingField: 'fail'", () => {
+describe('an incomplete event', () => {
   const catching = (handle: () => undefined): Fold<number> => ({
     ...taken,
     apply(sum, event) {
@@ -109,7 +82,7 @@ describe("with onMissingField: 'fail'", () => {
   test('a cached state does not pass over the event of another release', async () => {
     const path = temporaryFolder()
     await using old: Store = await Store.open(path, { ...STRICT, shared: true })
-    await using next = await Store.open(path, { shared: true })
+    await using next = await Store.open(path, { shared: true, schemas: false })
     const hold = () => old.execute(taken, 'show:1', () => held({ seats: 1 }))
     for (const _ of [1, 2, 3]) await hold()
     await next.append(held({ quantity: 3 }))
@@ -137,6 +110,14 @@ describe("with onMissingField: 'fail'", () => {
     const hold = () => store.execute(taken, 'show:1', () => held({ seats: 1 }))
     const errors = await Promise.all([1, 2, 3].map(() => hold().catch(({ code }) => code)))
     expect([errors, await store.head()]).toEqual([[ERROR, ERROR, ERROR], 0])
+  })
+
+  test("Emmett's states reject, also over a range", async () => {
+    const emmett = emmettStore(await openStore(await renamed(), STRICT))
+    const state = { initialState: () => 0, evolve: (n: number) => n + 1 }
+    for (const read of [{}, { from: 2n }])
+      await rejected(() => emmett.aggregateStream('show:1', { ...state, read }), ERROR)
+    expect((await emmett.readStream('show:1')).events).toHaveLength(3)
   })
 
   test('erased and redacted events, and folds that do not decrypt, lack fields legitimately', async () => {
@@ -282,9 +263,11 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
   [
     'what may be undefined',
     z.object({
-      a: z.unknown(),
-      b: z.string().transform(() => undefined),
-      c: z.string().or(z.undefined()),
+      a: z.unknown().optional(),
+      b: z
+        .string()
+        .optional()
+        .transform(() => undefined),
     }),
     {},
     undefined,
@@ -297,10 +280,11 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
   ],
   ['a nested field', z.object({ a: line.nullable() }), { a: {} }, 'payload.a.sku'],
   ['null for an object', z.object({ a: line.nullable() }), { a: null }, undefined],
-  ['a number for an object', line, 3, 'payload.sku'],
-  ['no payload', line.optional(), undefined, undefined],
+  ['a number for an object', line, 3, undefined],
+  ['an optional payload', line.optional(), undefined, undefined],
+  ['no payload', line, undefined, 'payload'],
   ['a list', z.object({ a: z.array(line) }), { a: [{ sku: '' }, {}] }, 'payload.a[].sku'],
-  ['a tuple', z.tuple([z.string(), line]), ['', {}], 'payload[1].sku'],
+  ['a tuple', z.tuple([z.string(), line]), ['', {}], 'payload[].sku'],
   ['a record', z.record(z.string(), line), { 'ada@example.org': {} }, 'payload.*.sku'],
   ['a tree', tree, { name: '', children: [{ children: [] }] }, 'payload.children[].name'],
   ['a variant', payment, { by: 'card' }, 'payload.last4'],
@@ -314,16 +298,197 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
     { a: '', b: {} },
     'payload.b.c',
   ],
-  ['valibot, which has no JSON Schema', v.object({ a: v.string() }), {}, undefined],
+  ['an incomplete object or a string', line.or(z.string()), {}, 'payload.sku'],
+  ['a tag in a plain union', z.union(payment.options), { by: 'card' }, 'payload.last4'],
+  ['a tighter alternative', line.or(z.object({ n: z.number().min(5) })), { n: 1 }, undefined],
+  ['a tighter limit', z.object({ a: z.number().min(5) }), { a: 1 }, undefined],
+  [
+    'a default beside one',
+    z.object({ a: z.number().min(5), b: z.number().default(0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  [
+    'a default beside a removed field',
+    z.strictObject({ b: z.number().default(0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  ['a computed field', line.transform((one) => ({ ...one, n: 1 })), { sku: '' }, 'payload.n'],
+  ['a name of the prototype', z.object({ constructor: z.string() }), {}, 'payload.constructor'],
+  [
+    'optional values of a record',
+    z.record(z.enum(['en', 'de']), z.string().optional()),
+    { en: '' },
+    undefined,
+  ],
+  ['zod 3', z3.object({ a: z3.number(), b: z3.number() }), { a: 1 }, 'payload.b'],
+  [
+    'a union of zod 3',
+    z3.object({ u: z3.object({ a: z3.number() }).or(z3.string()) }),
+    { u: {} },
+    'payload.u.a',
+  ],
+  ['a default of arktype', type({ a: 'number = 0' }), {}, 'payload.a'],
+  [
+    'a union of arktype',
+    type({ u: type({ a: 'number' }).or({ b: 'number' }) }),
+    { u: {} },
+    'payload.u.a',
+  ],
+  [
+    'a tighter alternative of arktype',
+    type({ a: 'number > 5' }).or({ b: 'number' }),
+    { a: 1 },
+    undefined,
+  ],
+  ['valibot', v.object({ a: v.string() }), {}, 'payload.a'],
+  [
+    'a union of valibot',
+    v.object({ u: v.union([v.object({ a: v.string() }), v.string()]) }),
+    { u: {} },
+    'payload.u.a',
+  ],
+  [
+    'a default of valibot',
+    v.object({ a: v.string(), b: v.optional(v.number(), 0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  [
+    'yup',
+    yup.object({ a: yup.array(yup.object({ b: yup.string().required() })) }),
+    { a: [{}] },
+    'payload.a[].b',
+  ],
+  [
+    'a default of yup beside a tighter limit',
+    yup.object({ a: yup.number().min(5), b: yup.number().default(0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  [
+    'a default of zod 3 beside a tighter limit',
+    z3.object({ a: z3.number().min(5), b: z3.number().default(0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  [
+    'a default of zod 3 beside a converted field',
+    z3.object({ a: z3.string().transform(Number), b: z3.number().default(0) }),
+    { a: 1 },
+    'payload.b',
+  ],
+  [
+    'a default of arktype beside a converted field',
+    type({ a: 'string.numeric.parse', b: type({ c: 'number = 0' }).array() }),
+    { a: 1, b: [{ c: 1 }, {}] },
+    'payload.b[].c',
+  ],
+  ['a default of yup', yup.object({ a: yup.number().default(0) }), {}, 'payload.a'],
 ])('the missing field is found for %s', async (_, schema, payload, field) => {
   expect(await missedIn(schema, payload)).toBe(field)
 })
 
-test('the option needs schemas, and a known value', async () => {
-  const argument = 'options.onMissingField'
-  await rejectedArgument(() => Store.memory({ onMissingField: 'fail' }), argument)
-  await rejectedArgument(
-    () => Store.memory({ schemas, onMissingField: 'throw' as never }),
-    argument,
-  )
+test('the keys of a record in a personal payload are not named', async () => {
+  const byName = { held: z.record(z.string(), line) }
+  const { store } = await encryptingStore({
+    schemas: byName,
+    upcast: { writes: 'all', apply: () => ({ ada: {} }) },
+  })
+  await store.append({ ...held({}), encrypt: { subject: 'ada' } })
+  const error = await rejected(() => store.load(taken, 'show:1'), ERROR, { field: 'payload.*.sku' })
+  expect(error.message).not.toContain('ada')
+})
+
+describe('an opening', () => {
+  const withFee = () => ({ held: z.object({ seats: z.number(), fee: z.number().default(0) }) })
+  const reopen = async (path: string, options: object) => (await openStore(path, options)).close()
+
+  async function storeWith(...payloads: object[]): Promise<string> {
+    const path = temporaryFolder()
+    const store = await openStore(path, STRICT)
+    for (const payload of payloads) await store.append(held(payload))
+    await store.close()
+    return path
+  }
+
+  test('with a new default fails until an upcast supplies it, and again without that upcast', async () => {
+    const path = await storeWith({ seats: 1 })
+    const details = { position: 0, fact: 'held', field: 'payload.fee' }
+    const { message } = await rejected(() => reopen(path, { schemas: withFee() }), ERROR, details)
+    expect(message).toContain("upcast: { writes: { held: ['fee'] }, apply: ")
+    expect(message).toContain("fact === 'held' ? { fee: …, ...Object(payload) } : undefined")
+    const apply = ({ payload }: RecordedEvent) => ({ fee: 0, ...Object(payload) })
+    const upcast = { writes: { held: ['fee'] }, apply }
+    await reopen(path, { schemas: withFee(), upcast })
+    await rejected(() => reopen(path, { schemas: withFee() }), ERROR, details)
+    await reopen(path, STRICT)
+  })
+
+  test('with a renamed field fails until formerly names the right one', async () => {
+    const path = await storeWith({ seats: 1 })
+    const options = (former: string) => ({
+      schemas: { held: z.object({ quantity: z.number() }) },
+      formerly: { held: { quantity: former } },
+    })
+    const { message } = await rejected(() => reopen(path, options('places')), ERROR)
+    expect(message).toContain("formerly: { held: { quantity: 'FORMER_NAME' } }")
+    await reopen(path, options('seats'))
+    await rejected(() => reopen(path, options('places')), ERROR)
+  })
+
+  test('passes over redacted events', async () => {
+    const path = await storeWith({ seats: 1 }, { seats: 2 })
+    const store = await openStore(path, STRICT)
+    await store.redact({ id: (await store.event(0))?.id as string })
+    await store.close()
+    await rejected(() => reopen(path, { schemas: withFee() }), ERROR, { position: 1 })
+  })
+
+  const lazyTree = (): z.ZodType => {
+    const node: z.ZodType = z.lazy(() => z.object({ seats: z.number(), next: node.optional() }))
+    return node
+  }
+  let starts = 0
+
+  test.each<[string, () => unknown]>([
+    [
+      'zod',
+      () => z.object({ seats: z.number().max(++starts + 9), id: z.string().default(`${starts}`) }),
+    ],
+    ['a lazy schema of zod', lazyTree],
+    ['zod 3', () => z3.object({ seats: z3.number() })],
+    ['valibot', () => v.object({ seats: v.number(), id: v.optional(v.string(), `${++starts}`) })],
+    ['arktype', () => type({ seats: 'number' })],
+    ['yup', () => yup.object({ seats: yup.number().required() })],
+  ])('with the same schemas never fails: %s', async (_, make) => {
+    const [path, first] = [temporaryFolder(), make()]
+    await reopen(path, { schemas: { held: first } })
+    const other = await openStore(path, { schemas: false })
+    await other.append(held({ quantity: 3 }))
+    await other.close()
+    for (const schema of [make(), first]) {
+      const store = await openStore(path, { schemas: { held: schema as never } })
+      await rejected(() => store.load(taken, 'show:1'), ERROR)
+      await store.close()
+    }
+  })
+
+  testOfWriter.each<[string, (name: string) => unknown]>([
+    ['zod', (name) => z.object({ list: z.array(z.object({ [name]: z.number() })) })],
+    ['zod 3', (name) => z3.object({ list: z3.array(z3.object({ [name]: z3.number() })) })],
+    ['valibot', (name) => v.object({ list: v.array(v.object({ [name]: v.number() })) })],
+    ['arktype', (name) => type({ list: type({ [name]: 'number' } as never).array() } as never)],
+    [
+      'yup',
+      (name) => yup.object({ list: yup.array(yup.object({ [name]: yup.number().required() })) }),
+    ],
+  ])('notices a change deep in a schema of %s', async (_, make) => {
+    const path = temporaryFolder()
+    const store: Store = await Store.open(path, { schemas: { held: make('a') } as Schemas })
+    await store.append(held({ list: [{ a: 1 }] }))
+    await store.close()
+    await rejected(() => Store.open(path, { schemas: { held: make('b') } as Schemas }), ERROR)
+  })
 })

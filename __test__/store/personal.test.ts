@@ -129,8 +129,8 @@ describe('an event of a declared fact', () => {
     expect(store.appendSync({ entity: 'e', fact: 'f' }).position).toBe(0)
   })
 
-  test('is not quoted by a schema that answers later', async () => {
-    const validate = async () => ({ issues: [{ message: `${SECRET} is taken` }] })
+  test('is not quoted by its schema', async () => {
+    const validate = () => ({ issues: [{ message: `${SECRET} is taken` }] })
     const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const
     const schemas = { registered: schema, moved: schema, shipped: schema, noted: schema }
     const { store } = await declaringStore({ schemas })

@@ -1,6 +1,5 @@
 // Payloads that are checked by schemas when they are appended.
 import { Readable } from 'node:stream'
-import { setTimeout as wait } from 'node:timers/promises'
 import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, test } from 'vitest'
@@ -26,6 +25,12 @@ const libraries: Record<string, Schemas> = {
     placed: v.object({
       lines: v.array(v.object({ sku: v.string(), count: v.number() })),
       currency: v.optional(v.string(), 'EUR'),
+    }),
+  },
+  yup: {
+    placed: yup.object({
+      lines: yup.array(yup.object({ sku: yup.string(), count: yup.number() })),
+      currency: yup.string().default('EUR'),
     }),
   },
   arktype: {
@@ -56,7 +61,7 @@ describe.each(Object.entries(libraries))('with a schema of %s', (_, schemas) => 
       'ERR_INVALID_ARGUMENT',
       { argument, issues: [{ message: expect.any(String), path: ['lines', 0, 'count'] }] },
     )
-    expect(error.message).toMatch(/^events\[1]\.payload\.lines\[0]\.count does not fit .* number/)
+    expect(error.message).toMatch(/^events\[1]\.payload\.lines\[0]\.count does not fit .*\bnumber/)
     refusedArgument(() => store.appendSync([lines(1), lines('two')]), argument)
     expect(await store.head()).toBe(-1)
   })
@@ -147,9 +152,9 @@ test('an import is checked, and names the line', async () => {
 })
 
 describe.each(['ndjson', 'cloudevents'] as const)('an export in %s', (format) => {
-  const euros = z.object({ amount: z.number().transform((amount) => amount * 100) })
+  const paid = z.object({ amount: z.number().transform((amount) => amount * 100) })
 
-  test.each([euros, euros.refine(async () => true)])('comes back unchanged (%#)', async (paid) => {
+  test('comes back unchanged', async () => {
     const file = `${temporaryFolder()}/events`
     await using first: Store = await Store.memory({ schemas: { paid } })
     for (const entity of ['a', 'b'])
@@ -162,6 +167,11 @@ describe.each(['ndjson', 'cloudevents'] as const)('an export in %s', (format) =>
     expect(payloads).toEqual([(await first.event(0))?.payload, { amount: 200 }])
     await using other: Store = await Store.memory({ schemas: { paid: z.string() } })
     await rejected(() => other.import(file, { format }), 'ERR_IMPORT', { line: 2 })
+    const withFee = { paid: paid.extend({ fee: z.number().default(0) }) }
+    await using later: Store = await Store.memory({ schemas: withFee })
+    await expect(later.import(file, { format })).rejects.toThrow(
+      /(payload|data)\.fee is incomplete/,
+    )
   })
 })
 
@@ -195,109 +205,66 @@ test('what a handler, a command and a deletion append is checked', async () => {
 test('events that were stored without schemas are read as they are', async () => {
   const path = temporaryFolder()
   const old = await Store.open(path)
-  await old.append({ ...placed, payload: { sum: 1 } })
+  await old.append({ ...placed, payload: { total: 'x' } })
   await old.append({ ...placed, fact: 'unknown' })
   await old.close()
   await using store: Store = await Store.open(path, { schemas })
   const events = await store.all().toArray()
-  expect(events.map(({ payload }) => payload)).toEqual([{ sum: 1 }, undefined])
+  expect(events.map(({ payload }) => payload)).toEqual([{ total: 'x' }, undefined])
 })
 
-describe('a schema that answers with a promise', () => {
-  const later = {
-    // Its answers are always promises.
-    placed: yup.object({ total: yup.number().required(), currency: yup.string().default('EUR') }),
-    // Asks a service, say.
-    counted: z.number().refine(async (count) => {
-      await wait(20)
-      return count < 5
-    }),
-    paid: z.undefined(),
-  }
+describe('an asynchronous schema', () => {
+  const ARGUMENT = 'options.schemas.placed'
 
-  test('lets its append wait, and no other', async () => {
-    await using store: Store = await Store.memory({ schemas: later })
-    const slow = store.append({ ...placed, fact: 'counted', payload: 1 }, { expect: 'none' })
-    const quick = await store.append({ entity: 'order:2', fact: 'paid' })
-    expect([quick.position, (await slow).position]).toEqual([0, 1])
-    await store.append([
-      { ...placed, payload: { total: 3 } },
-      { ...placed, fact: 'paid' },
-    ])
-    const payloads = (await store.stream('order:1').toArray()).map(({ payload }) => payload)
-    expect(payloads).toEqual([1, { total: 3, currency: 'EUR' }, undefined])
+  test.each<unknown>([
+    v.objectAsync({ total: v.number() }),
+    z.object({ total: z.number().refine(async () => true) }),
+    z.array(z.number().transform(async (n) => n)),
+    yup.object({ total: yup.array(yup.number().test(async () => true)) }),
+  ])('is refused at the opening (%#)', async (placed) => {
+    const schemas = { placed } as Schemas
+    const error = await rejectedArgument(() => Store.memory({ schemas }), ARGUMENT)
+    expect(error.message).toContain('is asynchronous')
   })
 
-  test('refuses what does not fit, in an append of any size', { tags: 'slow' }, async () => {
-    await using store: Store = await Store.memory({ schemas: later })
-    const paid = Array.from({ length: 5000 }, () => ({ ...placed, fact: 'paid' }))
-    await rejectedArgument(
-      () => store.append([...paid, { ...placed, payload: { total: 'x' } }]),
-      'events[5000].payload.total',
-    )
-    await rejectedArgument(
-      () => store.append({ ...placed, fact: 'counted', payload: 7 }),
-      'events[0].payload',
-    )
-    expect(await store.head()).toBe(-1)
-    await store.append([...paid, { ...placed, payload: { total: 1 } }])
-    expect(await store.head()).toBe(5000)
-  })
+  test.each([
+    z.number().refine(() => Promise.resolve(true)),
+    yup.number().test((n) => n === undefined || Promise.resolve(true)),
+  ])(
+    'is refused once a payload reaches its check, in an append or at the opening (%#)',
+    async (schema) => {
+      const path = temporaryFolder()
+      const first = await Store.open(path)
+      await first.append({ ...placed, payload: 1 })
+      await first.close()
+      await rejectedArgument(() => Store.open(path, { schemas: { placed: schema } }), ARGUMENT)
+      await using store: Store = await Store.memory({ schemas: { placed: schema } })
+      await rejectedArgument(() => store.append({ ...placed, payload: 1 }), ARGUMENT)
+      refusedArgument(() => store.appendSync({ ...placed, payload: 1 }), ARGUMENT)
+    },
+  )
+})
 
-  test('is refused by its name where nobody waits for it', async () => {
-    await using store: Store = await Store.memory({ schemas: later })
-    const event = { ...placed, payload: { total: 3 } }
-    refusedArgument(() => store.appendSync(event), 'options.schemas.placed')
-    await store.append(event)
-    await rejectedArgument(
-      () => store.delete('order:1', { append: event }),
-      'options.schemas.placed',
-    )
-  })
+test('a schema must answer with a value or issues', async () => {
+  const odd = { '~standard': { version: 1, validate: () => ({}) } }
+  await rejectedArgument(() => Store.memory({ schemas: { odd } as never }), 'options.schemas.odd')
+})
 
-  test('is waited for by close(), in an append of any size', async () => {
-    const paid = Array.from({ length: 5000 }, () => ({ ...placed, fact: 'paid' }))
-    const counted = { ...placed, fact: 'counted', payload: 1 }
-    for (const events of [[counted], [...paid, counted]]) {
-      const store: Store = await Store.memory({ schemas: later })
-      const [{ count }] = await Promise.all([store.append(events), store.close()])
-      expect(count).toBe(events.length)
-    }
-  })
-
-  test('may read the store while that closes', async () => {
-    const unique = z.string().refine(async (name) => {
-      await wait(5)
-      return !(await store.exists(name))
-    })
-    const store: Store = await Store.memory({ schemas: { placed: unique } })
-    const [{ count }] = await Promise.all([
-      store.append({ ...placed, payload: 'a' }),
-      store.close(),
-    ])
-    expect(count).toBe(1)
-  })
-
-  test('may be of any library, but must answer with a value or issues', async () => {
-    const answering = (answer: unknown) => ({
-      '~standard': {
-        version: 1,
-        // biome-ignore lint/suspicious/noThenProperty: it stands for the promise of another library
-        validate: () => ({ then: (take?: (one: unknown) => void) => take?.(answer) }),
-      },
-    })
-    const given = {
-      good: answering({ value: 2 }),
-      bad: answering({ issues: [{ message: 'no' }] }),
-      odd: answering({}),
-    }
-    await using store: Store = await Store.memory({ schemas: given as never })
-    const append = (fact: string) => () => store.append({ ...placed, fact, payload: 1 })
-    await append('good')()
-    await rejectedArgument(append('bad'), 'events[0].payload')
-    await rejectedArgument(append('odd'), 'options.schemas.odd')
-    expect((await store.all().toArray()).map(({ payload }) => payload)).toEqual([2])
-  })
+test.each<[string, unknown, object]>([
+  [
+    'drops a required field',
+    z.object({ a: z.number(), b: z.number() }).transform(({ a }) => ({ a })),
+    { a: 1, b: 1 },
+  ],
+  ['renames a field', z.object({ b: z.number() }).transform(({ b }) => ({ a: b })), { b: 1 }],
+  ['requires what JSON leaves out', type({ b: 'undefined' }), { b: undefined }],
+])('an append is refused if its schema %s', async (_, schema, payload) => {
+  await using store: Store = await Store.memory({ schemas: { placed: schema } as Schemas })
+  const error = await rejectedArgument(
+    () => store.append({ ...placed, payload }),
+    'events[0].payload.b',
+  )
+  expect(error.message).toContain('misses a field in its own output')
 })
 
 test('an error that a schema throws becomes the cause', async () => {

@@ -57,37 +57,20 @@ test('no trace has plaintext, a key, or an event that could decrypt itself', asy
     expect(shown(traces)).not.toContain(secret)
 })
 
-test.each([
-  ['at once', v.object({ address: v.number() })],
-  ['later', v.objectAsync({ address: v.number() })],
-])(
-  'a schema that answers %s does not quote a payload that is to be encrypted',
-  async (_, schema) => {
-    const { store } = await encryptingStore({ schemas: { f: schema } })
-    const { encrypt, ...clear } = secretOf('ada', { address })
-    await expect(store.append(clear)).rejects.toThrow(address)
-    const error = await store.append({ ...clear, encrypt }).catch((error: unknown) => error)
-    expect(error).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', issues: [{ path: ['address'] }] })
-    expect(shown(error)).not.toContain(address)
-  },
-)
+test('a schema does not quote a payload that is to be encrypted', async () => {
+  const { store } = await encryptingStore({ schemas: { f: v.object({ address: v.number() }) } })
+  const { encrypt, ...clear } = secretOf('ada', { address })
+  await expect(store.append(clear)).rejects.toThrow(address)
+  const error = await store.append({ ...clear, encrypt }).catch((error: unknown) => error)
+  expect(error).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', issues: [{ path: ['address'] }] })
+  expect(shown(error)).not.toContain(address)
+})
 
-test.each([
-  [
-    'throws',
-    v.pipe(
-      v.string(),
-      v.transform((text) => Number(BigInt(text))),
-    ),
-  ],
-  [
-    'rejects',
-    v.pipeAsync(
-      v.string(),
-      v.transformAsync(async (text) => Number(BigInt(text))),
-    ),
-  ],
-])('a schema that %s does not quote it either', async (_, schema) => {
+test('a schema that throws does not quote it either', async () => {
+  const schema = v.pipe(
+    v.string(),
+    v.transform((text) => Number(BigInt(text))),
+  )
   const { store } = await encryptingStore({ schemas: { f: schema } })
   const { encrypt, ...clear } = secretOf('ada', address)
   await expect(store.append(clear)).rejects.toThrow(address)

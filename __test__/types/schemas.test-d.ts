@@ -131,3 +131,10 @@ export async function withOwnTypes(options: StoreOptions): Promise<void> {
   const plain = await Store.open('data', options)
   same<typeof plain, Store>()
 }
+
+export async function withoutSchemas(): Promise<void> {
+  const store = await Store.open('data', { schemas: false })
+  await store.append({ entity: 'a', fact: 'anything', payload: 1 })
+  // @ts-expect-error: a schema must be synchronous
+  await Store.open('data', { schemas: { paid: v.objectAsync({ payment: v.string() }) } })
+}

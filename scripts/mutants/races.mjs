@@ -240,6 +240,30 @@ export const races = [
     edits: [[REPLAYS, ', ...erased.entities]', ']']],
   },
   {
+    name: 'program-starts-without-schemas',
+    workload: 'schemas',
+    mode: 'embedded',
+    edits: [['features/schemas/opening.ts', 'if (facts.length > 0) throw unvalidated(facts)', '']],
+  },
+  {
+    name: 'restart-checks-the-oldest-events',
+    workload: 'schemas',
+    mode: 'embedded',
+    edits: [['features/schemas/opening.ts', 'if (!isChecked) await', 'await']],
+  },
+  {
+    name: 'fold-gets-an-incomplete-event',
+    workload: 'schemas',
+    mode: 'embedded',
+    edits: [
+      [
+        'log/read/required-fields.ts',
+        'keys === undefined || event.redacted',
+        'true || event.redacted',
+      ],
+    ],
+  },
+  {
     name: 'command-follows-a-rival',
     workload: 'contention',
     mode: 'connected',

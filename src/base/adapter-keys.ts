@@ -23,3 +23,6 @@ export type FindHidden = (
   after: number,
   asOf: number | undefined,
 ) => Promise<TetralogError | undefined>
+
+/** The key of the store's hidden method that throws ERR_MISSING_FIELD for an event that no fold may get. */
+export const ADMIT_EVENT = Symbol.for('tetralog.admitEvent')

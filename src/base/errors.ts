@@ -108,14 +108,26 @@ export function upcastFailed(
   )
 }
 
-/** The message has no entity and no value, so it may be logged. */
+/** The message has no entity and no value, so it may be logged. `member` is the top-level key of the field's path. */
 export function missingField(
   { position, fact }: { readonly position: number; readonly fact: string },
   field: string,
+  member: PropertyKey | undefined,
 ): TetralogError {
+  const keyOf = (name: string): string => (/^[A-Za-z_$][\w$]*$/.test(name) ? name : `'${name}'`)
+  let [writes, result, rename] = ["'all'", '…', '']
+  if (typeof member === 'string') {
+    writes = `{ ${keyOf(fact)}: ['${member}'] }`
+    result = `{ ...Object(payload), ${keyOf(member)}: … }`
+    if (field === `payload.${member}`) {
+      result = `{ ${member}: …, ...Object(payload) }`
+      rename = `, or for a rename formerly: { ${keyOf(fact)}: { ${member}: 'FORMER_NAME' } }`
+    }
+  }
+  const upcast = `upcast: { writes: ${writes}, apply: ({ fact, payload }) => fact === '${fact}' ? ${result} : undefined }`
   return coded(
     'ERR_MISSING_FIELD',
-    `The '${fact}' event at position ${position} lacks ${field}, which its schema requires. If an earlier release wrote it, supply the field in upcast. If a later one did, deploy that release here.`,
+    `The '${fact}' event at position ${position} lacks ${field}, which its schema requires, or fills in for new events only. If an earlier release wrote it, supply the field in upcast: write ${upcast}${rename}. If a later one did, deploy that release here.`,
     { position, fact, field },
   )
 }

@@ -28,6 +28,10 @@ export const TIMEOUTS = {
   projectionCatchUp: 30_000,
   /** How long the first use of a fold waits for its record. A load must answer even if the writer does not. */
   needRecord: 1000,
+  /** How long an opening waits for its record of schemas, which it then writes in the background. */
+  schemaRecord: 5000,
+  /** How long an opening reads the oldest events for changed schemas. They may be in a bucket, or need a vault. */
+  oldestEvents: 5000,
   /** How long a call with `durability: 'bucket'` waits for its upload. */
   confirmation: 30_000,
   /** How long `problems()` waits for the writer. The consumers and the vault get twice as long. */

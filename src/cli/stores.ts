@@ -5,6 +5,8 @@ import { join } from 'node:path'
 import { bucketReason, TetralogError } from '../base/errors.js'
 import { offAbort, onAbort } from '../base/loop/abort.js'
 import { directoryOf } from '../base/validate/directory.js'
+import { refuseUnvalidated } from '../features/schemas/opening.js'
+import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { commandSettings } from '../open/bucket/options.js'
 import { restoreIfVacant, restorePoints } from '../open/bucket/restore.js'
 import { storeOptions } from '../open/options.js'
@@ -18,6 +20,7 @@ import { BUCKET, bucketOf, NO_BUCKET, withBucketFlags } from './buckets.js'
 import { type Invocation, UsageError } from './command.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { createStore } from './new-store.js'
+import { SCHEMAS, schemasFlagOf, schemasIn, withSchemasFlag } from './schemas.js'
 import { connect, explainServerError, refuseServerOptions, SERVER } from './servers.js'
 
 /** Options of all commands that take a directory or a URL for DIR. */
@@ -25,6 +28,9 @@ export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
 
 /** Options of the commands that change the store. */
 export const WRITTEN_STORE = { ...KEYS, ...BUCKET, ...NO_BUCKET, ...SERVER } as const
+
+/** Options of the commands that append. */
+export const APPENDED_STORE = { ...SCHEMAS, ...WRITTEN_STORE } as const
 
 type StoreCall = Invocation<typeof WRITTEN_STORE & typeof SIGNER>
 type Work<T> = (store: Store) => Promise<T>
@@ -50,7 +56,12 @@ async function openReader(call: StoreCall, directory: string, signs: boolean): P
  * Runs `work` on a writable store. If another process is the writer, changes go through it. The store must exist, unless
  * `create` is set.
  */
-export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): Promise<T> {
+export function withWriter<T>(
+  call: StoreCall,
+  create: boolean,
+  work: Work<T>,
+  schemas?: PayloadSchemas,
+): Promise<T> {
   const { signal, terminal } = call
   const onProgress = terminal.progress
   const defaults = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
@@ -61,6 +72,7 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
     const settings = bucket && (await commandSettings(bucket, path))
     const options = {
       ...defaults,
+      schemas,
       integrity: await readKeys(call.values, path),
       bucket: settings,
       skipsBucket: call.values['no-bucket'],
@@ -79,6 +91,27 @@ export function withWriter<T>(call: StoreCall, create: boolean, work: Work<T>): 
       throw error
     }),
   )
+}
+
+/** Like `withWriter()`, for a command that appends, and so needs the store's schemas. */
+export async function withAppender<T>(
+  call: Invocation<typeof APPENDED_STORE & typeof SIGNER>,
+  create: boolean,
+  work: Work<T>,
+): Promise<T> {
+  const flag = schemasFlagOf(call.values)
+  if (flag !== undefined && isServerUrl(call.args[0] as string))
+    throw new UsageError(
+      `--${flag ? '' : 'no-'}schemas is for a directory: a server has its own, so leave it out`,
+    )
+  const admitted: Work<T> = async (store) => {
+    if (flag === undefined)
+      await refuseUnvalidated(contextOf(store, 'append')).catch((error: unknown) => {
+        throw new Error(withSchemasFlag(error), { cause: error })
+      })
+    return work(store)
+  }
+  return withWriter(call, create, admitted, flag ? await schemasIn(flag) : undefined)
 }
 
 /** Prevents a `TETRALOG_BUCKET` that was set for the service from restoring the service's store into a scratch directory. */

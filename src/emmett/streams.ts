@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Store, type TetralogError, uuidV7 } from '../../index.js'
-import { FIND_HIDDEN, type FindHidden } from '../base/adapter-keys.js'
+import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from '../base/adapter-keys.js'
 import { describe } from '../base/describe.js'
 import { hasCode, invalidArgument, streamHistoryHidden } from '../base/errors.js'
 import { wellFormed } from '../base/validate/text.js'
@@ -206,7 +206,12 @@ export class EmmettStreams {
         const hidden = await findHidden.call(this.#store, stream, facts, after, asOf)
         if (hidden !== undefined) throw explained(stream, hidden)
       }
-      return this.read(stream, options, onEvent, facts, partial ? undefined : onRange)
+      const admits = (event: RecordedEvent): boolean => {
+        if (facts !== undefined && !facts.includes(event.fact)) return false
+        Object(this.#store)[ADMIT_EVENT](event)
+        return true
+      }
+      return this.read(stream, options, onEvent, admits, partial ? undefined : onRange)
     }
     const fold = {
       ...(facts && { facts }),
@@ -222,14 +227,14 @@ export class EmmettStreams {
   }
 
   /**
-   * Reads a range of a stream, and passes on the events with `facts`, or all. Unless the range is empty, `onRange` is then
+   * Reads a range of a stream, and passes on the events that `admits` accepts, or all. Unless the range is empty, `onRange` is then
    * called with the version before it, and with the position of its end if the read has reached that.
    */
   async read(
     stream: string,
     options: StreamRead<AnyEvent> | undefined,
     onEvent: (event: AnyStored) => void,
-    facts?: readonly string[],
+    admits?: (event: RecordedEvent) => boolean,
     onRange?: (after: number, asOf: number | undefined) => Promise<void>,
   ): Promise<StreamState> {
     const { from = 1n, to, maxCount, expectedStreamVersion, schema } = options ?? {}
@@ -249,7 +254,7 @@ export class EmmettStreams {
         }
         last = event.version
         if (++count === window.limit || last === end - 1) endPosition = event.position
-        if (facts === undefined || facts.includes(event.fact))
+        if (admits?.(event) ?? true)
           onEvent(converted(toStored(event, this.#positions), schema?.versioning?.upcast))
       }
     }

@@ -36,16 +36,12 @@ async function closeContext(context: StoreContext): Promise<void> {
   // If there is nothing to wait for, nothing is awaited, so that the store refuses further calls at once.
   const ended = context.shutdown.close()
   if (ended !== undefined) await ended
-  // A schema may read the store while it validates an append, so the session must stay open until validation ends.
-  const checked = queue.schemas?.settled()
-  if (checked !== undefined) await checked
   if (queue.needsSession) await queue.handedOver()
   // The properties of a closed store keep their last values.
   info.refresh()
   const handedOver = queue.handedOver()
   const native = session.close()
   await handedOver
-  await queue.schemas?.settled()
   await context.order.settled()
   await context.shutdown.last?.()
   await state.settled()

@@ -36,7 +36,6 @@ const KEYS = [
   'formerly',
   'upcast',
   'schemas',
-  'onMissingField',
   'encryption',
 ] as const
 

@@ -31,6 +31,8 @@ import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
 import { unknown, writerReport } from '../features/problems/of-writer.js'
+import * as schemaCalls from '../features/schemas/calls.js'
+import { noteCheckedSchemas, setSchemaFacts } from '../features/schemas/records.js'
 import { setValues } from '../features/snapshots/set-values.js'
 import { deleteSnapshots } from '../features/snapshots/snapshots.js'
 import { withoutBucket } from '../log/bucket-durability.js'
@@ -180,6 +182,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
   handle(copies.NOTE_PLAINTEXT_GONE, copies.notePlaintextGoneHere),
   handle(copies.COPIES_UNTIL, copies.copiesUntilHere),
+
+  handleOnce(schemaCalls.SET_SCHEMA_FACTS, setSchemaFacts),
+  handle(schemaCalls.NOTE_CHECKED_SCHEMAS, noteCheckedSchemas),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

@@ -12,7 +12,7 @@ import {
 import { progressListener } from '../base/validate/progress.js'
 import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
 import { durabilityNumber } from '../log/append/durability.js'
-import { type PayloadSchemas, programSchemas } from '../log/append/payload-schemas.js'
+import { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { notOnNodes, withoutBucket } from '../log/bucket-durability.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import { type Conversion, conversionOf } from '../log/read/conversion.js'
@@ -42,7 +42,6 @@ const MEMORY_KEYS = [
   'formerly',
   'upcast',
   'schemas',
-  'onMissingField',
   'encryption',
   'integrity',
 ] as const
@@ -150,7 +149,7 @@ export function settings(fields: Fields<(typeof STORE_KEYS)[number]>): EngineOpt
     segmentMaxBytes: number('segmentMaxBytes', MIB, 4096 * MIB - 1),
     networkFileSystem: boolean(networkFileSystem, 'options.networkFileSystem'),
     upcast: conversionOf(upcast, fields.formerly),
-    schemas: programSchemas(schemas, fields.onMissingField),
+    schemas: schemas === undefined || schemas === false ? undefined : new PayloadSchemas(schemas),
     ...(fields.compressAfterBytes !== undefined && {
       compressAfterBytes: number('compressAfterBytes', 0, MAX_INTEGER),
     }),

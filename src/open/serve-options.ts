@@ -25,7 +25,8 @@ export interface ServeSettings {
   readonly tokens: string | undefined
   readonly jwt: JwtSettings | undefined
   readonly origins: readonly string[]
-  readonly schemas: string | undefined
+  /** The path of a module, or false if nothing is validated. */
+  readonly schemas: string | false | undefined
   readonly name: string | undefined
   readonly anonymous: boolean
   readonly insecure: boolean
@@ -81,7 +82,10 @@ export function serveOptions(options: unknown = {}): ServeSettings {
     tokens: given.tokens === undefined ? undefined : pathOf(given.tokens, 'options.tokens'),
     jwt: given.jwt === undefined ? undefined : jwtOf(given.jwt),
     origins: [given.origins ?? []].flat().map(originOf),
-    schemas: given.schemas === undefined ? undefined : moduleOf(given.schemas),
+    schemas:
+      given.schemas === undefined || given.schemas === false
+        ? given.schemas
+        : moduleOf(given.schemas),
     name: given.name === undefined ? undefined : nameOf(given.name),
     anonymous: boolean(given.anonymous ?? false, 'options.anonymous'),
     insecure: boolean(given.insecure ?? false, 'options.insecure'),
@@ -203,10 +207,10 @@ function originOf(value: unknown): string {
   )
 }
 
-function moduleOf(value: unknown): string {
+export function moduleOf(value: unknown): string {
   const path = value instanceof URL && value.protocol === 'file:' ? fileURLToPath(value) : value
   if (typeof path !== 'string' || path === '') {
-    const problem = `must be the path of a module, because the server has its own thread, not ${describe(value)}`
+    const problem = `must be the path of a module, or false, not ${describe(value)}: leave it out to apply the schemas that the store was opened with`
     throw invalidArgument('options.schemas', problem)
   }
   if (existsSync(path)) return resolve(path)
@@ -239,6 +243,8 @@ export interface ListenSettings extends ServeSettings {
   readonly signInCodeMs?: number | undefined
   /** The port from `vaultPortOf()`, if the server has a vault to ask. */
   readonly vaultPort?: MessagePort | undefined
-  /** Whether the program validates its own appends. */
-  readonly storeHasSchemas?: boolean | undefined
+  /** The port from `schemaPortOf()`, if the server applies its program's schemas. */
+  readonly schemaPort?: MessagePort | undefined
+  /** Whether the server records that its module's facts have schemas. Set only by the command `tetralog serve`. */
+  readonly recordsSchemas?: boolean | undefined
 }

@@ -14,6 +14,7 @@ import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { RpcConnection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
 import { WRITER_CALLS } from './handlers.js'
+import { schemaPortOf } from './schema-port.js'
 import { hasOwnTokens, type ListenSettings } from './serve-options.js'
 import { startThread } from './threads.js'
 import { vaultPortOf } from './vault-port.js'
@@ -135,7 +136,9 @@ function startServer(
   logger: Logger | undefined,
 ): ServerThread {
   const vaultPort = vault && vaultPortOf(vault)
-  const settings = { ...given, vaultPort, storeHasSchemas: context.queue.schemas !== undefined }
+  const { schemas } = context.queue
+  const schemaPort = given.schemas === undefined ? schemas && schemaPortOf(schemas) : undefined
+  const settings = { ...given, vaultPort, schemaPort }
   const { session, shared, path, integrity } = context
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
@@ -161,7 +164,9 @@ function startServer(
   const worker = startThread(
     'server',
     served,
-    [shared === undefined ? port : node?.port, vaultPort].filter((one) => one !== undefined),
+    [shared === undefined ? port : node?.port, vaultPort, schemaPort].filter(
+      (one) => one !== undefined,
+    ),
   )
   const terms = {
     context,

@@ -7,9 +7,13 @@ import { parseJson } from '../base/platform.js'
 import { ConditionValues } from '../log/append/condition-values.js'
 import { EventPacker } from '../log/append/event-packer.js'
 import { removeGuardToken } from '../log/append/guard.js'
-import { endsOf, hasConditions, joinStaged, refuseAppend } from '../log/append/packed.js'
+import { endsOf, hasConditions, joinStaged, refuseAppend, viewOf } from '../log/append/packed.js'
 import { eventsOf, payloadAt, tagsOf, unpack } from '../log/append/packed-events.js'
-import { type PayloadSchemas, schemaInputOf } from '../log/append/payload-schemas.js'
+import {
+  type PayloadSchemas,
+  schemaInputOf,
+  type UncheckedEvent,
+} from '../log/append/payload-schemas.js'
 import { withReasons } from '../log/append/receipt.js'
 import { APPEND_CALL } from '../log/calls.js'
 import { Packer } from '../log/codec/packer.js'
@@ -20,10 +24,10 @@ import { turnsOf } from '../log/read/read-turns.js'
 import type { Session } from '../log/read/session.js'
 import type { CallDeclaration, Writer } from '../log/writer.js'
 import { eventBounds, payloadsSought } from '../native/binding.js'
-import { EVENT } from '../native/layouts.js'
+import { APPEND, EVENT } from '../native/layouts.js'
 import type { JsonMatch } from '../types/index.js'
 import { type AdmittedConditions, admitConditions } from './core/conditions.js'
-import { outputsOf, type UncheckedEvent } from './core/schema-outputs.js'
+import { outputsOf } from './core/schema-outputs.js'
 import { refuseWrongGuesses } from './rpc-guesses.js'
 
 export interface AdmittedClient {
@@ -80,6 +84,8 @@ export function admittingWriter(
     ...writer,
     call(declared, args, call) {
       if (declared.name === APPEND_CALL.name) refuseWrongGuesses(context, args as Uint8Array)
+      const { refusal } = context.queue.unvalidated
+      if (refusal !== undefined && hasEvents(declared.appendsOf?.(args))) throw refusal()
       let searching: Promise<AdmittedConditions> | undefined
       if (previous === undefined) {
         const given = declared.appendsOf?.(args)
@@ -97,6 +103,12 @@ export function admittingWriter(
     },
   }
 }
+
+const hasEvents = (submission: Uint8Array | null | undefined): boolean =>
+  submission != null &&
+  [0, ...endsOf(submission).slice(0, -1)].some(
+    (start) => viewOf(submission).getUint32(start + APPEND.eventCount, true) > 0,
+  )
 
 const ignore = (): void => {}
 

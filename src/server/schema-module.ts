@@ -16,12 +16,12 @@ import { checkRenames } from '../log/read/renames.js'
 const LOADING_MS = 30_000
 
 /**
- * Keeps a schema from ending this thread. zod runs an asynchronous check twice and drops the first promise, so any payload that
- * makes the check throw is an unhandled rejection too.
+ * Keeps a schema from ending this thread. An asynchronous check of zod shows only when a payload reaches it, and zod then drops
+ * its promise, so a check that throws is an unhandled rejection.
  */
 export function surviveRejections(): void {
   process.on('unhandledRejection', (error) => {
-    const advice = 'let asynchronous checks return false instead of throwing'
+    const advice = 'remove its asynchronous checks'
     warn(
       'TETRALOG_SERVER_FAILED',
       `A promise was rejected, probably in a schema: ${advice}.${framesOf(error)}`,

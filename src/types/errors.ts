@@ -60,8 +60,8 @@ export interface ErrorDetails {
   /** The store's `upcast` function threw for this event. Its error is the `cause`. */
   ERR_UPCAST: { position: number; entity: string; version: number }
   /**
-   * The event at `position` lacks a `field`, such as `payload.lines[].sku`, that the schema of its `fact` requires. It
-   * needs the option `onMissingField: 'fail'`.
+   * The event at `position` lacks a `field`, such as `payload.lines[].sku`, that the schema of its `fact` requires or
+   * would fill in. Supply it with the option `upcast`.
    */
   ERR_MISSING_FIELD: { position: number; fact: string; field: string }
   /**

@@ -38,8 +38,8 @@ export interface PayloadIssue {
   readonly path: readonly PropertyKey[]
 }
 
-/** A payload schema for each fact. */
-export type Schemas = { readonly [fact: string]: StandardSchemaV1 }
+/** A payload schema for each fact. Schemas must be synchronous. */
+export type Schemas = { readonly [fact: string]: StandardSchemaV1 & { readonly async?: false } }
 
 type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['input']
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']

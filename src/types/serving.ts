@@ -53,10 +53,11 @@ export interface ServeOptions {
    */
   readonly origins?: readonly string[] | undefined
   /**
-   * The path of a module whose default export has a schema for each fact. The server loads it at the start, and
-   * validates the appends and imports of all clients with it.
+   * What validates the appends and imports of all clients. Default: the store's own schemas, which run in the program's
+   * thread. The path of a module whose default export has a schema for each fact makes the server load that into its own
+   * thread. `false` validates nothing.
    */
-  readonly schemas?: string | URL | undefined
+  readonly schemas?: string | URL | false | undefined
   /** The store's name in the web console, such as `staging`. It is visible without a token. */
   readonly name?: string | undefined
   /**

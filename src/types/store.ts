@@ -59,15 +59,13 @@ export interface MemoryOptions<P = never> {
    * A payload schema for each fact, from any Standard Schema library. The store infers its event type from them.
    *
    * Every append through this `Store` object is validated, and the schema's output is stored. A fact without a schema
-   * is rejected. Metadata and events that are already stored are not validated.
+   * is rejected. Folds, consumers and projections never get an event that, after `upcast`, lacks a field of its schema.
+   * Schemas must be synchronous, and do not check metadata.
+   *
+   * A store on disk records that it has schemas, and then refuses a writer without them. `false` opens it anyway, and
+   * validates nothing.
    */
-  readonly schemas?: Schemas | undefined
-  /**
-   * What happens if a fold, consumer or projection meets an event that, after `upcast`, lacks a field which its schema
-   * requires. `'warn'` warns once for each fact. With `'fail'`, a fold rejects with `ERR_MISSING_FIELD`, and a consumer
-   * waits without using up attempts. The schemas must implement Standard JSON Schema. Default: `'warn'`.
-   */
-  readonly onMissingField?: 'warn' | 'fail' | undefined
+  readonly schemas?: Schemas | false | undefined
   /**
    * Encrypts personal data with a key for each person, and enables {@link Store.erase} and {@link Store.rewrap}. Only
    * this `Store` object sees the plaintext.
@@ -227,10 +225,7 @@ export interface Connection {
  * @typeParam P The type of `encryption.personal`, as in `ConnectOptions<typeof personal>`.
  */
 export interface ConnectOptions<P = never>
-  extends Pick<
-    MemoryOptions<P>,
-    'formerly' | 'upcast' | 'schemas' | 'onMissingField' | 'encryption'
-  > {
+  extends Pick<MemoryOptions<P>, 'formerly' | 'upcast' | 'schemas' | 'encryption'> {
   /**
    * The access token. A server needs one, unless it accepts your client certificate or has the option `anonymous`.
    *

@@ -2,7 +2,7 @@ import { parseExact } from '../../log/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'
-import { WRITTEN_STORE, withWriter } from '../stores.js'
+import { APPENDED_STORE, withAppender } from '../stores.js'
 
 export const append = command({
   summary: 'append an event',
@@ -24,14 +24,14 @@ export const append = command({
       help: "the event's id, which makes it safe to run the command again",
     },
     ...OUTPUT,
-    ...WRITTEN_STORE,
+    ...APPENDED_STORE,
   },
   examples: [
     'tetralog append data order:1 cancelled',
     `tetralog append data order:1 refunded '{"cents":500}' --expect 4 --metadata '{"by":"ada"}'`,
   ],
-  notes: `If a service has the store open, its schemas do not check this event. Commands cannot encrypt, so
-a fact that is declared as personal is refused.`,
+  notes: `If a program of the store has schemas, pass them with --schemas, or pass the URL of its server.
+Commands cannot encrypt, so a fact that is declared as personal is refused.`,
   manual: ['docs/operating/command-line.md'],
   async run(call) {
     const { args, values, terminal } = call
@@ -48,7 +48,7 @@ a fact that is declared as personal is refused.`,
       ...(id !== undefined && { id }),
     }
     const expect = expectationOf(values.expect)
-    await withWriter(call, false, async (store) => {
+    await withAppender(call, false, async (store) => {
       const { position, version, duplicate, deleted } = await store.append(event, { expect })
       const location = `position ${position}, version ${version} of ${entity}`
       const text = `${duplicate ? 'Already stored' : 'Stored'} at ${location}`

@@ -1,7 +1,7 @@
 import { isServerUrl } from '../../rpc/address.js'
 import { command, FAILED, UsageError } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
-import { isStore, WRITTEN_STORE, withWriter } from '../stores.js'
+import { APPENDED_STORE, isStore, withAppender } from '../stores.js'
 import { counted, grouped } from '../terminal.js'
 
 export const importCommand = command({
@@ -24,7 +24,7 @@ export const importCommand = command({
       type: 'boolean',
       help: 'with --from: copy a source that has ACLs, although they are not enforced',
     },
-    ...WRITTEN_STORE,
+    ...APPENDED_STORE,
   },
   examples: [
     'tetralog import data events.ndjson',
@@ -62,7 +62,7 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
       const skipsRefused = values['skip-refused'] === true
       const ignoresAcls = values['ignore-acls'] === true
       const source = new KurrentSource(values.from, signal)
-      const isSame = await withWriter(call, values.create === true, async (store) => {
+      const isSame = await withAppender(call, values.create === true, async (store) => {
         const copy = new KurrentImport(store, source, terminal, {
           signal,
           skipsRefused,
@@ -77,7 +77,7 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
       if (values[flag]) throw new UsageError(`--${flag} goes only with --from`)
     const files = args.length > 1 ? args.slice(1) : ['-']
     const format = formatOf(values.format)
-    await withWriter(call, values.create === true, async (store) => {
+    await withAppender(call, values.create === true, async (store) => {
       for (const file of files) {
         const source = file === '-' ? terminal.streams.stdin : file
         if (file === '-' && terminal.streams.stdin.isTTY) {

@@ -28,6 +28,7 @@ import {
 import { withFlag } from '../flag-names.js'
 import { unusedNameProblem, withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
+import { SCHEMAS, schemasFlagOf } from '../schemas.js'
 import { logProcess, logStore } from '../serve-log.js'
 import { forwardingProblem, NODE, nodeOptionsOf } from '../serve-node.js'
 import { isJournalMissing, isStore, MAX_PAYLOAD_BYTES, unfinishedClone } from '../stores.js'
@@ -133,12 +134,7 @@ const OPTIONS = {
     type: 'boolean',
     help: 'change no file, so that it can run beside any writer, or on a backup',
   },
-  schemas: {
-    type: 'string',
-    once: true,
-    value: 'MODULE',
-    help: "validate all appends with this module's default export, a schema for each fact",
-  },
+  ...SCHEMAS,
   'log-level': {
     type: 'string',
     value: 'LEVEL',
@@ -243,7 +239,7 @@ type ServeCall = Invocation<typeof OPTIONS>
 
 const WRITER_OPTIONS = [
   'create',
-  'schemas',
+  ...Object.keys(SCHEMAS),
   'max-payload-bytes',
   'compress-after',
   ...Object.keys(UPLOADS).filter((name) => name !== 'bucket'),
@@ -289,6 +285,8 @@ async function storeOptionsOf(
   }
   return {
     shared: !readOnly,
+    // This thread appends nothing. The server's thread has the schemas.
+    schemas: false,
     readOnly,
     create,
     maxPayloadBytes,
@@ -346,7 +344,7 @@ async function serveStore(
       throw new Error(`${values.vault} is not this store's vault, which has the id ${bound}`)
     const { serving, failure } = await serveInThread(
       contextOf(store, 'serve'),
-      { ...settings, nodeToken: link?.token, signInCodeMs },
+      { ...settings, nodeToken: link?.token, signInCodeMs, recordsSchemas: true },
       vault && contextOf(vault, 'serve'),
       logger,
     ).catch(throwWithFlags)
@@ -437,7 +435,7 @@ function explain(directory: string, error: unknown, hasJournal: boolean): never 
 
 /** Validates the server's options first, so that a mistake does not leave a new, empty store behind. */
 function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
-  const { host, port, tokens, schemas, name, anonymous, insecure, 'allow-origin': origins } = values
+  const { host, port, tokens, name, anonymous, insecure, 'allow-origin': origins } = values
   const { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca } = values
   const {
     'jwt-secret': secret,
@@ -468,7 +466,7 @@ function serveSettingsOf(values: OptionValues<typeof OPTIONS>): ServeSettings {
     tokens,
     jwt,
     origins,
-    schemas,
+    schemas: schemasFlagOf(values),
     name,
     anonymous,
     insecure,

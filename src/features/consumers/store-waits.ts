@@ -86,10 +86,7 @@ export function warnOfWait(consumer: string, error: TetralogError): void {
     !isFirstWarning('waits for the store', `${consumer}\0${lacksField ? error.fact : error.code}`)
   )
     return
-  warn(
-    lacksField ? 'TETRALOG_MISSING_FIELD' : 'TETRALOG_WAITING',
-    `The consumer '${consumer}' is waiting. ${impersonalSummary(error)}`,
-  )
+  warn('TETRALOG_WAITING', `The consumer '${consumer}' is waiting. ${impersonalSummary(error)}`)
 }
 
 /** The `problem` of a consumer whose events wait. */

@@ -1,34 +1,26 @@
-// Detects events that lack a field that their fact's schema requires, such as events that another release of the
-// program wrote. Payloads are decoded lazily, so the check is attached to an event, and runs when its payload is first
-// read.
+// Keeps events that lack a field of their fact's schema from folds and handlers, such as events that another release of
+// the program wrote. Payloads are decoded lazily, so the check is attached to an event, and runs when its payload is
+// first read.
 
-import { hasCode, missingField, type TetralogError } from '../../base/errors.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
+import { hasCode, missingField } from '../../base/errors.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { type JsonSchema, type MemberSearch, memberSearchOf } from '../codec/required-members.js'
+import { absentMember, type MemberKeys } from '../codec/absent-members.js'
+import { memberPath } from '../codec/json.js'
+import type { Validator } from '../codec/validators.js'
 import { checkOnRead, PayloadCheck } from './event.js'
 
 export class RequiredFields {
-  /** Whether a missing field is an error. Otherwise it causes a warning. */
-  readonly fails: boolean
-  readonly check = new PayloadCheck((event, payload) => this.#examine(event, payload))
-  /** The search for missing fields, by fact. It is undefined until its first use, and null if nothing is required. */
-  readonly #searches = new Map<string, MemberSearch | null | undefined>()
-  readonly #schemaOf: (fact: string) => JsonSchema | undefined
+  readonly check = new PayloadCheck((event, payload) => this.examine(event, payload))
+  readonly #validators: ReadonlyMap<string, Validator>
 
-  constructor(
-    facts: readonly string[],
-    schemaOf: (fact: string) => JsonSchema | undefined,
-    fails: boolean,
-  ) {
-    this.fails = fails
-    this.#schemaOf = schemaOf
-    for (const fact of facts) this.#searches.set(fact, undefined)
+  constructor(validators: ReadonlyMap<string, Validator>) {
+    this.#validators = validators
   }
 
-  /** Returns the path of a required field that a payload lacks. */
-  missingIn(fact: string, payload: unknown): string | undefined {
-    return this.#searchOf(fact)?.(payload)
+  /** Returns the keys of a field that a payload lacks. */
+  missingIn(fact: string, payload: unknown): MemberKeys | undefined {
+    const validator = this.#validators.get(fact)
+    return validator && absentMember(validator, payload)
   }
 
   /**
@@ -37,8 +29,8 @@ export class RequiredFields {
    * payload.
    */
   admit(event: RecordedEvent): void {
+    if (!this.#validators.has(event.fact)) return
     checkOnRead(event, this.check)
-    if (!this.fails || this.#searchOf(event.fact) === null) return
     try {
       void event.payload
     } catch (error) {
@@ -47,26 +39,26 @@ export class RequiredFields {
     }
   }
 
-  #searchOf(fact: string): MemberSearch | null {
-    const known = this.#searches.get(fact)
-    if (known !== undefined || !this.#searches.has(fact)) return known ?? null
-    const schema = this.#schemaOf(fact)
-    const search = (schema && memberSearchOf(schema)) ?? null
-    this.#searches.set(fact, search)
-    return search
-  }
-
-  #examine(event: RecordedEvent, payload: unknown): TetralogError | undefined {
-    const { fact } = event
-    const path = this.missingIn(fact, payload)
-    if (path === undefined || event.redacted || event.erased) return undefined
-    if (this.fails) return missingField(event, `payload${path}`)
-    if (isFirstWarning('missing field', fact)) {
-      warn(
-        'TETRALOG_MISSING_FIELD',
-        `${missingField(event, `payload${path}`).message} It is used anyway, which onMissingField: 'fail' prevents.`,
-      )
+  /** Returns the error that keeps an event from its reader, if there is one. */
+  examine(event: RecordedEvent, payload: unknown): Error | undefined {
+    let keys: MemberKeys | undefined
+    try {
+      keys = this.missingIn(event.fact, payload)
+    } catch (unusable) {
+      return unusable as Error
     }
-    return undefined
+    if (keys === undefined || event.redacted || event.erased) return undefined
+    const isPersonal = event.subject !== undefined
+    const steps = keys.map((key, nth) => stepOf(key, nth === keys.length - 1, isPersonal))
+    const [first] = steps
+    return missingField(event, `payload${steps.join('')}`, first === '.*' ? undefined : keys[0])
   }
+}
+
+const NAME = /^[A-Za-z_$][A-Za-z_$\d]{0,31}$/
+
+/** The last key comes from the schema. The others may be the keys of a record, which are data and must not be logged. */
+function stepOf(key: PropertyKey, isLast: boolean, isPersonal: boolean): string {
+  if (typeof key === 'number' && !isLast) return '[]'
+  return isLast || (!isPersonal && NAME.test(String(key))) ? memberPath('', [key]) : '.*'
 }

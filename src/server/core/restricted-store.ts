@@ -94,6 +94,7 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
     whole.queue.schemas,
     whole.queue.declarations,
   )
+  queue.unvalidated = whole.queue.unvalidated
   const appends = new RemoteAppends({
     rpc: { call: (_, submission) => writer.call(APPEND_CALL, submission), drop() {} },
     settings: clientSettingsOf(whole),

@@ -7,7 +7,6 @@ import { JsonText } from '../../log/codec/json.js'
 import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { appendByIds, indexOfUnsetId } from '../core/repetition.js'
-import { noteAppend } from '../core/unvalidated.js'
 import type { GrpcExchange } from '../grpc/exchange.js'
 import { ProtoWriter } from '../grpc/protobuf.js'
 import { GrpcError } from '../grpc/status.js'
@@ -61,7 +60,6 @@ async function appendEvents(
   events: NewEvent[],
   expect: EventfoldExpectation,
 ): Promise<Receipt> {
-  noteAppend()
   const receipt = await appendByIds(store, events, { expect })
   const unset = receipt.duplicate ? await indexOfUnsetId(store, events, receipt) : -1
   if (unset < 0) return receipt

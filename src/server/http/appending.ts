@@ -11,7 +11,6 @@ import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { isRepetition } from '../core/repetition.js'
-import { noteAppend } from '../core/unvalidated.js'
 import { type AppendBody, readPosted } from './bodies.js'
 import { appendBySource, hasCloudEvents, readCloudEvents } from './cloud-events.js'
 import { admittedConditions } from './conditions.js'
@@ -61,7 +60,6 @@ export async function admitAppend(call: HttpCall, body: AppendBody): Promise<App
   const { events, expect, unless } = body
   if (events.some((event) => isReserved(event?.entity)))
     demand(call.right, 'admin', APPENDING_RESERVED)
-  if (events.length > 0) noteAppend()
   // A repeated append without events returns the first receipt before its options are validated.
   if (events.length === 0) await contextOf(call.store, 'append').queue.pack([], { expect, unless })
   return unless === undefined ? body : { ...body, unless: await admittedConditions(call, unless) }

@@ -9,7 +9,6 @@ import { JSON_TYPE } from '../../../log/codec/payload.js'
 import { isUuid, uuidProblem } from '../../../log/codec/uuid.js'
 import type { ExpectedVersion, NewEvent, Receipt } from '../../../types/index.js'
 import { appendByIds, indexOfUnsetId } from '../../core/repetition.js'
-import { noteAppend } from '../../core/unvalidated.js'
 import { GrpcError } from '../../grpc/status.js'
 import type { KurrentCall } from '../call.js'
 import { accessDenied, invalid } from '../errors.js'
@@ -95,10 +94,7 @@ function refuseForbidden(call: KurrentCall, { events, checks }: Write): void {
     if (!isUuid(event.id))
       throw invalid(`The id of event ${index + 1} of the append ${uuidProblem(event.id)}.`)
     if (call.server.hasTokens) refuseAcl(event)
-    if (!isMetastream(event.entity)) {
-      noteAppend()
-      continue
-    }
+    if (!isMetastream(event.entity)) continue
     const data = event.payload as Uint8Array
     if (data.length > MAX_METADATA_BYTES)
       throw invalid(

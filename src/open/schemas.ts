@@ -1,0 +1,21 @@
+// The last step of opening a program's store: the checks of its schemas, which may need its vault.
+
+import { admitProgram } from '../features/schemas/opening.js'
+import { closeStore } from '../log/close.js'
+import type { StoreContext } from '../log/context.js'
+
+export async function withSchemas(
+  opening: Promise<StoreContext>,
+  options: { readonly schemas?: unknown } | undefined,
+): Promise<StoreContext> {
+  const skipsSchemas = options?.schemas === false
+  const store = await opening
+  store.skipsSchemas = skipsSchemas
+  try {
+    if (!skipsSchemas) await admitProgram(store)
+    return store
+  } catch (error) {
+    await closeStore(store).catch(() => {})
+    throw error
+  }
+}
