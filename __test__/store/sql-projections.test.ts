@@ -53,6 +53,16 @@ test('tables follow the log, and go on from their checkpoint after a restart', a
   expect([countsIn(database), second.consumer]).toEqual([{ a: 1203 }, first.consumer])
 })
 
+test('a match with a prefix and a renamed field reaches the older events', async () => {
+  const store = await openStore(temporaryFolder(), { formerly: { f: { to: 'for' } } })
+  const payloads = [{ for: 1 }, { to: 1 }, { for: 2 }]
+  await store.append(payloads.map((payload) => ({ entity: 'a', fact: 'f', payload })))
+  const database = memoryDatabase()
+  const match = { entity: { prefix: 'a' }, payload: { to: 1 } }
+  await (await counting(store, database, { match })).upTo()
+  expect(countsIn(database)).toEqual({ a: 2 })
+})
+
 test('one of several works, upTo() works in all, and a standby takes over', async () => {
   const { store, database } = await filled()
   const all = await Promise.all(

@@ -14,6 +14,7 @@ import { SYNC } from '../../log/calls.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import { checkpointAt } from '../../log/read/by-position.js'
+import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import { subscribe } from '../../log/subscribe/subscription.js'
@@ -335,7 +336,8 @@ export class Runner implements LeaseHolder {
     this.#synced = -1
     const events = subscribe(
       this.#context.session,
-      this.filters,
+      // A query keeps the stored spelling of its filters, which a program could not pass.
+      new LogQuery(this.#context.session, this.filters, {}),
       { ...start, partial: true },
       1,
     ).unref()
