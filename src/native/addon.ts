@@ -72,6 +72,8 @@ export interface NativeExpiry {
   newestOfLasting(query: Uint8Array): Promise<NativeFound | null>
   /** Like `spare()`, but lets an entity expire if all of its events are candidates. */
   spareLasting(query: Uint8Array): Promise<void>
+  /** Returns the entities of the candidates. */
+  entities(): Promise<string[]>
   /** Returns the names of the encrypted snapshots that the candidates' entities may have. */
   encryptedSnapshots(): Promise<string[]>
   /**

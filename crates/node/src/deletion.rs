@@ -194,6 +194,13 @@ impl NativeExpiry {
         Work::once(self.has_cold, move || expiry?.lock().spare_lasting(&query?), |()| ())
     }
 
+    /// Returns the entities of the candidates.
+    #[napi(catch_unwind)]
+    pub fn entities(&self) -> AsyncWork<Vec<String>, Vec<String>> {
+        let expiry = self.expiry.get();
+        Work::once(self.has_cold, move || expiry?.lock().entities(), |entities| entities)
+    }
+
     /// Returns the names of the encrypted snapshots that the candidates' entities may have.
     #[napi(catch_unwind)]
     pub fn encrypted_snapshots(&self) -> AsyncWork<Vec<String>, Vec<String>> {

@@ -308,6 +308,15 @@ impl Expiry {
         })
     }
 
+    /// The entities of the candidates.
+    pub fn entities(&mut self) -> Result<Vec<String>> {
+        let mut entities = BTreeSet::new();
+        for step in self.candidates.chunks(STEP_EVENTS) {
+            entities.extend(self.with_entities(step)?.into_iter().map(|(_, one)| one));
+        }
+        Ok(entities.into_iter().collect())
+    }
+
     /// The names of the encrypted snapshots that the candidates' entities may have.
     pub fn encrypted_snapshots(&mut self) -> Result<Vec<String>> {
         *self.store.node.newly_encrypted.lock() = Arc::downgrade(&self.newly_encrypted);
