@@ -10,6 +10,7 @@ export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/err
 export { PermanentError, RetryLater } from './src/base/handler-errors.js'
 export { generateKey } from './src/base/secrets.js'
 export { generateSigner } from './src/base/signer.js'
+export { copyState } from './src/features/folds/state-views.js'
 export { clock } from './src/log/codec/clock.js'
 export { uuidFrom, uuidV7 } from './src/log/codec/uuid.js'
 export { verifyLinks } from './src/log/read/links.js'
@@ -154,6 +155,7 @@ export type {
   ReadableEvent,
   Reading,
   ReadOptions,
+  ReadonlyState,
   ReadTrace,
   Receipt,
   ReceiveOptions,
@@ -206,4 +208,5 @@ export type {
   Where,
   WithPersonal,
   WorkerInfo,
+  WritableState,
 } from './src/types/index.js'

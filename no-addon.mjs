@@ -8,6 +8,7 @@ function refuse() {
 
 export const {
   clock,
+  copyState,
   generateKey,
   generateSigner,
   manualTime,

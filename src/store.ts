@@ -6,7 +6,6 @@ import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from './base/adapter-keys.j
 import { fromNative, invalidArgument } from './base/errors.js'
 import { type OpenTarget, PROJECT_INTO } from './base/projection-target.js'
 import { withCallerStack } from './base/rejection.js'
-import { type DecideWatcher, WATCH_DECIDE } from './base/state-changes.js'
 import { strictMethods } from './base/validate/arity.js'
 import { directoryOf, fileOrStream } from './base/validate/directory.js'
 import { entityName, entityNames } from './base/validate/entity-name.js'
@@ -238,11 +237,6 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
     Object.defineProperty(Store.prototype, DECRYPTS, {
       value(this: Store) {
         return Store.#findContext(this)?.session.keys !== undefined
-      },
-    })
-    Object.defineProperty(Store.prototype, WATCH_DECIDE, {
-      value(this: Store, watcher: DecideWatcher) {
-        this.#context.watchDecide = watcher
       },
     })
     Object.defineProperty(Store.prototype, ADMIT_EVENT, {

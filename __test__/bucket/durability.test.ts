@@ -25,7 +25,7 @@ const STORED_LOCALLY = {
   written: true,
   message: expect.stringContaining('stored locally'),
 }
-const count: Fold<number> = { name: 'count', initial: () => 0, apply: (n) => n + 1 }
+const count: Fold<number> = { name: 'count', revision: 1, initial: () => 0, apply: (n) => n + 1 }
 const decide = () => ({ fact: 'f' })
 
 const uploadedTo = async ({ url }: FolderBucket) =>

@@ -38,7 +38,13 @@ test('purgeBucket ends them only after a removal by the program', { tags: 'slow'
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.append(['a', 'b'].map((entity) => ({ entity, fact: 'f', payload: { name: 'Ada' } })))
-  const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+  const count = {
+    name: 'count',
+    revision: 1,
+    snapshotEvery: 1,
+    initial: () => 0,
+    apply: (n: number) => n + 1,
+  }
   const consumer = await store.consume('c', {}, () => {}, { from: 'start' })
   const save = () => store.snapshots.save('a', { version: 0, state: 1 })
   const routine = () => store.load(count, 'e').then(() => consumer.upTo())

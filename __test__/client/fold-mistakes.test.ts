@@ -17,6 +17,19 @@ test('a fold that changes an object which two entities share is refused', async 
   await expect(client.execute(fold, 'b', added)).rejects.toMatchObject(refusal)
 })
 
+test('a fold that begins with undefined is refused', async () => {
+  const load = connect((await served()).url).load({ initial: () => undefined, apply() {} }, 'a')
+  await expect(load).rejects.toMatchObject({ argument: 'fold.initial' })
+})
+
+test('a command returns the state of the events, although decide has changed it', async () => {
+  const client = connect((await served()).url)
+  const fold: Fold<{ n: number }> = { initial: () => ({ n: 0 }), apply: (state) => void state.n++ }
+  const spoil = (state: { n: number }) => ({ fact: `at ${state.n--}` })
+  await client.execute(fold, 'a', added)
+  expect((await client.execute(fold, 'a', spoil)).state).toEqual({ n: 2 })
+})
+
 test("an error of apply for a command's own event says that the event is written", async () => {
   const client = connect((await served()).url)
   const fold: Fold<number> = {
@@ -31,7 +44,12 @@ test("an error of apply for a command's own event says that the event is written
 
 test('the version of a partial load counts expired events, as in a store', async () => {
   const { store, url } = await served()
-  const count: Fold<number> = { name: 'count', initial: () => 0, apply: (events) => events + 1 }
+  const count: Fold<number> = {
+    name: 'count',
+    revision: 1,
+    initial: () => 0,
+    apply: (events) => events + 1,
+  }
   const event = { entity: 'a', fact: 'measured', clock: new Date('2020-01-01') }
   await store.append([event, event])
   await store.retention.set({ name: 'old', match: { entity: 'a' }, maxAgeMs: 1e8, ageOf: 'clock' })

@@ -22,7 +22,7 @@ import {
 
 allowWarnings(...OUTAGE_WARNINGS)
 
-const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
+const count = { name: 'count', revision: 1, initial: () => 0, apply: (n: number) => n + 1 }
 const DAY_S = 24 * 3600
 
 /** Gives a node, and one that does not hear of its items. */

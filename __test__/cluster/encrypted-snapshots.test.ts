@@ -9,7 +9,13 @@ import { gate, hold, twoNodes } from './nodes.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
 
-const count = { name: 'count', snapshotEvery: 10, initial: () => 0, apply: (n: number) => n + 1 }
+const count = {
+  name: 'count',
+  revision: 1,
+  snapshotEvery: 10,
+  initial: () => 0,
+  apply: (n: number) => n + 1,
+}
 const FEW = { name: 'few', match: {}, maxCount: 5 }
 
 async function withEvents() {

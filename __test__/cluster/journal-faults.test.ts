@@ -166,7 +166,13 @@ describe('while the journal is away', () => {
     way.isCut = false
   })
 
-  const count = { name: 'count', snapshotEvery: 2, initial: () => 0, apply: (n: number) => n + 1 }
+  const count = {
+    name: 'count',
+    revision: 1,
+    snapshotEvery: 2,
+    initial: () => 0,
+    apply: (n: number) => n + 1,
+  }
   test.each<[string, (store: Store) => Promise<number>]>([
     ['a fold', async (store) => (await store.load(count, 'e')).state],
     ['a fold of a query', async (store) => (await store.load(count, [EVENT])).state],

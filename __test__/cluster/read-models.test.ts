@@ -8,7 +8,7 @@ import { EVENT, filesWith, gate, nodeOf, twoNodes } from './nodes.js'
 
 allowWarnings(...OUTAGE_WARNINGS)
 
-const count = { name: 'count', initial: () => 0, apply: (n: number) => n + 1 }
+const count = { name: 'count', revision: 1, initial: () => 0, apply: (n: number) => n + 1 }
 const OVER = [{ fact: EVENT.fact }]
 const LAST = { name: 'last', match: OVER, maxCount: 1 }
 const OTHER = { entity: 'other', fact: 'other', payload: 'a secret' }

@@ -21,8 +21,11 @@ export function counter(name, more = {}) {
   return folds.get(name)
 }
 
+/** The upgrade makes it continue from the states of releases that did not record a fold's source text. */
 const newCounter = (name, more) => ({
   name,
+  revision: 2,
+  upgrade: (count) => count,
   snapshotEvery: 1,
   initial: () => 0,
   apply(count, { position }) {

@@ -10,7 +10,7 @@ export async function runProgram({ entry, bun }, runtime, path, code) {
     const warnings = []
     process.on('warning', ({ code }) => warnings.push(code))
     const warned = () => new Promise((resolve) => setImmediate(resolve, warnings))
-    const list = { name: 'list', snapshotEvery: 1, initial: () => [], apply: (all, event) => [...all, event.payload] }
+    const list = { name: 'list', revision: 1, snapshotEvery: 1, initial: () => [], apply: (all, event) => [...all, event.payload] }
     const add = (entity, ...payloads) => store.append(payloads.map((payload) => ({ entity, fact: 'added', payload })))
     const failure = ({ code, unreadableStates }) => ({ code, unreadableStates })
     const load = (entity, options) => store.load(list, entity, options).then(({ state }) => state, failure)

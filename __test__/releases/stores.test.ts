@@ -37,6 +37,19 @@ describe.each(RELEASES)('a store of %s', (release) => {
     await check(await open(), fixture, open)
   })
 
+  test.runIf(has('state')).each([undefined, 1])(
+    'has states that a fold with the revision %s rebuilds, unless their events have expired',
+    async (revision) => {
+      const store = await openStore(new Fixture(release, 'plain').path('store'))
+      const tens = { revision, initial: () => 0, apply: (sum: number) => sum + 10 }
+      expect((await store.load({ ...tens, name: 'states' }, 'state:current')).state).toBe(20)
+      expect((await store.load({ ...tens, name: 'balance' }, 'account')).state).toBe(3)
+      expect(
+        await store.project({ ...tens, name: 'measurements' }, { fact: 'measured' }).upTo(),
+      ).toBe(3)
+    },
+  )
+
   test.runIf(has('state'))('continues from its backup', slowUnlessNewest(release), async () => {
     const fixture = new Fixture(release, 'plain')
     await expectToContinue(fixture, () => openStore(fixture.path('backup')))

@@ -49,7 +49,13 @@ test('the table has every call', () => {
   expect(ROWS.map(({ name }) => name).sort()).toEqual(names.sort())
 })
 
-const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+const count = {
+  name: 'count',
+  revision: 1,
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (n: number) => n + 1,
+}
 
 /** What programs call, with the right that it needs. */
 const METHODS: [Permission, (store: Store) => Promise<unknown>][] = [

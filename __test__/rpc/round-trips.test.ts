@@ -22,6 +22,7 @@ const ITEM = { fact: 'added', tags: ['cart:1'], payload: 1 }
 const QUERY = [{ tags: { all: ITEM.tags } }]
 const total: Fold<number> = {
   name: 'total',
+  revision: 1,
   initial: () => 0,
   apply: (sum, { payload }) => sum + (typeof payload === 'number' ? payload : 0),
 }
@@ -126,13 +127,13 @@ test('a saved state comes with the events after it, also after a deletion elsewh
   expect(await client.execute(total, ORDER, () => ITEM)).toMatchObject({ state: 1, version: 3 })
 })
 
-test('a snapshot that the fold cannot use costs one more read', async () => {
+test('a snapshot that the fold cannot use costs a search for an earlier one, and one more read', async () => {
   const store = await plainStore()
   const client = await setUp(store)
   await store.snapshots.save(ORDER, { name: 'total', revision: 0, version: 1, state: 100 })
   expect(await callsOf(() => client.load(total, ORDER))).toEqual([
     { state: 2, version: 2 },
-    ['histories', 'noteNeed', 'read'],
+    ['histories', 'noteNeed', 'stateGet', 'stateList', 'stateGet', 'head', 'read'],
   ])
 })
 

@@ -37,8 +37,8 @@ async function other({ source }: Place, work: string) {
   return started
 }
 
-const SUM = `{ name: 'sum', initial: () => 0, apply: (sum) => sum + 1 }`
-const sum = { name: 'sum', initial: () => 0, apply: (sum: number) => sum + 1 }
+const SUM = `{ name: 'sum', revision: 1, initial: () => 0, apply: (sum) => sum + 1 }`
+const sum = { name: 'sum', revision: 1, initial: () => 0, apply: (sum: number) => sum + 1 }
 
 describe.each([
   ['in a shared directory', sharedPlace],

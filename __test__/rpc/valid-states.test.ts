@@ -8,7 +8,6 @@ import { contextOf } from '../../src/store.js'
 import { gate } from '../cluster/nodes.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 import { MODES } from './modes.js'
@@ -18,6 +17,7 @@ vi.setConfig({ testTimeout: 120_000 })
 
 const count: Fold<number> = {
   name: 'count',
+  revision: 1,
   snapshotEvery: 5,
   initial: () => 0,
   apply: (n) => n + 1,
@@ -57,7 +57,6 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   )
 
   test('after a rollback, the earlier revision saves its states again', async () => {
-    allowWarnings('TETRALOG_FOLD_CHANGED')
     const open = await create()
     let store!: Store
     for (const revision of [2, 1]) {
@@ -74,7 +73,6 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   })
 
   test('after a rollback, a snapshot whose events have expired can be converted', async () => {
-    allowWarnings('TETRALOG_FOLD_CHANGED')
     const store = await (await create())()
     await store.append(sales('a', 10))
     await store.load({ ...count, revision: 2 }, 'a')
@@ -87,16 +85,14 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   })
 
   if (mode !== 'embedded')
-    test('during a deployment, the earlier revision warns and replaces nothing', async () => {
+    test('during a deployment, the earlier revision replaces nothing', async () => {
       const open = await create()
       const [older, newer, name] = [await open(), await open(), `count ${mode}`]
       await newer.append(sales('a', 10))
       await newer.load({ ...count, name, revision: 2 }, 'a')
       await newer.close()
       await older.append(sales('a', 10))
-      expect(
-        await warningsOf('TETRALOG_FOLD_CHANGED', () => older.load({ ...count, name }, 'a')),
-      ).toHaveLength(1)
+      expect((await older.load({ ...count, name }, 'a')).state).toBe(20)
       await older.close()
       expect(await (await open()).snapshots.load('a', { name })).toMatchObject({ revision: 2 })
     })
@@ -137,7 +133,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     await service.load(count, 'a')
     await savedIs(service, { state: 1011 })
     const late = () => script.snapshots.save('a', { name: 'count', version: 60, state: 0 })
-    expect(await warningsOf('TETRALOG_SNAPSHOT_IGNORED', late)).toHaveLength(1)
+    await expect(late()).rejects.toMatchObject({ code: 'ERR_WRONG_EXPECTED_VERSION' })
   })
 
   test('the order of filters and of their lists does not matter', async () => {

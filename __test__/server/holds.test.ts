@@ -8,7 +8,12 @@ import { fileWith, SECRET, signed } from './signing.js'
 
 const HIDDEN = { code: 'ERR_HISTORY_HIDDEN' }
 const RULE = { name: 'old', match: {}, maxAgeMs: 1000, ageOf: 'clock' } as const
-const count: Fold<number> = { name: 'count', initial: () => 0, apply: (events) => events + 1 }
+const count: Fold<number> = {
+  name: 'count',
+  revision: 1,
+  initial: () => 0,
+  apply: (events) => events + 1,
+}
 const old = (entity: string, scope = 'acme') => ({
   entity,
   scope,

@@ -64,7 +64,13 @@ const THEIRS = {
 }
 const BY_ENTITY = { right: 'append', entity: 'aaaaaaaa-*' }
 const KEY = Buffer.from(JSON.stringify(['request', 'key']))
-const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+const count = {
+  name: 'count',
+  revision: 1,
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (n: number) => n + 1,
+}
 
 /** The tenant has the positions 0 and 2. The other one has an idempotency key, expired and deleted events, and state. */
 async function tenants(store: Store, tetralog: object = BY_ENTITY) {

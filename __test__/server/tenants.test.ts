@@ -23,7 +23,13 @@ vi.setConfig({ testTimeout: 120_000 })
 const tokenFor = (limits: object): string => signed({ tetralog: { right: 'append', ...limits } })
 const ACME = { entity: 'acme/*' }
 const PAID = { entity: 'acme/order', fact: 'paid' }
-const count = { name: 'count', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+const count = {
+  name: 'count',
+  revision: 1,
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (n: number) => n + 1,
+}
 
 async function serverOf(store?: Store) {
   const server = await served({

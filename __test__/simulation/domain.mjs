@@ -18,6 +18,7 @@ export const secretsIn = (text) => text.match(/secret-\d+-\d+-[a-z]+\./g) ?? []
 /** Saved for each entity. Retention rules expire deposits behind its snapshots. */
 export const balance = {
   name: 'balance',
+  revision: 1,
   facts: ['deposited'],
   snapshotEvery: 2,
   initial: () => 0,
@@ -27,6 +28,7 @@ export const balance = {
 /** Saved for each query, which names a person's tag. */
 export const mails = {
   name: 'mails',
+  revision: 1,
   facts: ['registered', 'mailed'],
   snapshotEvery: 1,
   initial: () => 0,
@@ -36,6 +38,7 @@ export const mails = {
 /** A projection whose totals outlive their events. */
 export const samples = {
   name: 'samples',
+  revision: 1,
   snapshotEvery: 2,
   initial: () => ({}),
   apply(counts, { entity }) {
@@ -47,6 +50,7 @@ export const SAMPLES = { entity: { glob: '*/meter' }, fact: 'sampled' }
 /** A projection that holds personal data, some of it encrypted. */
 export const people = {
   name: 'people',
+  revision: 1,
   snapshotEvery: 2,
   initial: () => ({}),
   apply(known, { entity, payload }) {

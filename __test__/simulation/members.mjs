@@ -25,6 +25,7 @@ export const memberNotesIn = (notes) => join(notes, 'members')
 /** The current address of each member. Its snapshots hold plaintext, so they must be encrypted. */
 const addresses = {
   name: 'addresses',
+  revision: 1,
   snapshotEvery: 2,
   initial: () => ({}),
   apply(known, event) {

@@ -12,7 +12,7 @@ import { openStore, temporaryFolder, testOfWriter, WAY } from '../helpers/stores
 
 const all: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const ofK: Fold<number> = { ...all, facts: ['k'] }
-const saved: Fold<number> = { ...ofK, name: 'k', snapshotEvery: 1 }
+const saved: Fold<number> = { ...ofK, name: 'k', revision: 1, snapshotEvery: 1 }
 const hidden = { code: 'ERR_HISTORY_HIDDEN' }
 
 let path: string
@@ -117,8 +117,8 @@ describe('the only snapshot of a fold with facts', () => {
 })
 
 test('a deletion names the read models that are lost with it', { tags: 'slow' }, async () => {
-  const sales = { ...all, name: 'sales' }
-  const tills = { ...all, name: 'tills' }
+  const sales = { ...all, name: 'sales', revision: 1 }
+  const tills = { ...all, name: 'tills', revision: 1 }
   const total = (fold: Fold<number>) =>
     store.project(fold, { scope: 'shop', ...(fold === tills && { entity: 'till' }) }).upTo()
   await append('mmmmm', 'sensor')

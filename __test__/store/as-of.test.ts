@@ -11,7 +11,13 @@ import {
   testOfWriter,
 } from '../helpers/stores.js'
 
-const count: Fold<number> = { name: 'n', snapshotEvery: 1, initial: () => 0, apply: (n) => n + 1 }
+const count: Fold<number> = {
+  name: 'n',
+  revision: 1,
+  snapshotEvery: 1,
+  initial: () => 0,
+  apply: (n) => n + 1,
+}
 const [EARLIEST, LATEST] = [new Date(-8.64e15), new Date(8.64e15)]
 
 /** Appends, and returns the recorded time once its millisecond is over. */

@@ -272,7 +272,12 @@ onEachBackend((make) => {
 test('no saved state brings deleted events back', async () => {
   const store = await openStore(temporaryFolder())
   await store.append([...eventsOf('a', 300), ...eventsOf('b', 300)])
-  const count = { name: 'count', initial: () => 0, apply: (count: number) => count + 1 }
+  const count = {
+    name: 'count',
+    revision: 1,
+    initial: () => 0,
+    apply: (count: number) => count + 1,
+  }
   const over = [{ fact: ['f1', 'f2'] }]
   const loaded = async () => [
     (await store.load(count, 'a')).state,
@@ -297,6 +302,7 @@ test('a reader elsewhere does not give a state that it has kept after its events
   const reader = await openStore(folder, { readOnly: true })
   const names = {
     name: 'names',
+    revision: 1,
     initial: (): readonly string[] => [],
     apply: (all: readonly string[], event: { fact: string }) => [...all, event.fact],
   }

@@ -15,6 +15,7 @@ import { embeddedContextOf, openStore, temporaryFolder, testOfWriter } from '../
 
 const count: Fold<number> = {
   name: 'count',
+  revision: 1,
   snapshotEvery: 10,
   initial: () => 0,
   apply: (n) => n + 1,

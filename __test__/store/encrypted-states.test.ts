@@ -12,6 +12,7 @@ import { allowWarnings } from '../helpers/warnings.js'
 let applied = 0
 const names: Fold<unknown[]> = {
   name: 'names',
+  revision: 1,
   snapshotEvery: 2,
   initial: () => [],
   apply(list, { payload }) {
@@ -173,6 +174,7 @@ testOfWriter(
     const { store, open } = await encryptingStore()
     const large: Fold<{ bytes: Uint8Array }> = {
       name: 'large',
+      revision: 1,
       initial: () => ({ bytes: new Uint8Array() }),
       apply: () => ({ bytes: new Uint8Array((17 << 20) + 0 * applied++) }),
     }

@@ -11,6 +11,7 @@ import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 const SECRET = 'ada@example.org'
 const count: Fold<number> = {
   name: 'count',
+  revision: 1,
   snapshotEvery: 1,
   initial: () => 0,
   apply: (n) => n + 1,
@@ -218,7 +219,13 @@ describe('under a retention rule', () => {
 
   test('a compaction without deletions leaves a saved query that has expired events', async () => {
     const query = [{ payload: { status: ['paid', 'refunded'] } }]
-    const fold = { name: 'paid', snapshotEvery: 1, initial: () => 0, apply: (n: number) => n + 1 }
+    const fold = {
+      name: 'paid',
+      revision: 1,
+      snapshotEvery: 1,
+      initial: () => 0,
+      apply: (n: number) => n + 1,
+    }
     await store.append([PAID, PAID, PAID])
     await store.load(fold, query)
     await store.close()

@@ -1,6 +1,6 @@
 // The mistakes in a fold that the store finds, and the correct folds that resemble them.
 import { beforeEach, describe, expect, test, vi } from 'vitest'
-import type { Fold, RecordedEvent, Store } from '../../index.js'
+import type { Fold, Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
@@ -51,13 +51,25 @@ describe('a fold that changes an object which two states share', () => {
     const decide = vi.fn(() => ({ fact: 'added' }))
     const add = (entity: string) =>
       store.execute(
-        { name: 'cart', initial: () => ({ ...EMPTY }), apply: (s, e) => void s.items.push(e.fact) },
+        {
+          name: 'cart',
+          revision: 1,
+          initial: () => ({ ...EMPTY }),
+          apply: (s, e) => void s.items.push(e.fact),
+        },
         entity,
         decide,
       )
     await add('cart:ada')
     await rejectedArgument(() => add('cart:bob'), 'fold.initial')
     expect(decide).toHaveBeenCalledOnce()
+  })
+
+  test('is refused at once in a projection, which could not be rebuilt', async () => {
+    const own = new Set<string>()
+    const fold: Fold<typeof own> = { initial: () => own, apply: (all, { fact }) => all.add(fact) }
+    const { message } = await rejectedArgument(() => store.project(fold).upTo(), 'fold.initial')
+    expect(message).toContain('could not be rebuilt')
   })
 
   test('fails a test of the kit', async () => {
@@ -124,23 +136,6 @@ describe('sharing alone is no mistake:', () => {
     expect((await stateOf(fold, 'b')).sum).toBe(20)
   })
 
-  test("a projection may fill the program's own Map, also after a rebuild or when it was emptied", async () => {
-    const versions = new Map<string, number>()
-    const project = (entity: string | { prefix: string }) =>
-      store.project(
-        { initial: () => versions, apply: (all, e) => void all.set(e.entity, e.version) },
-        { entity },
-      )
-    const first = project({ prefix: '' })
-    await first.upTo()
-    await store.delete('b')
-    await store.compact()
-    expect(await first.upTo()).toBe(versions)
-    await first.close()
-    versions.clear()
-    expect([...(await project('a').upTo())]).toEqual([['a', 2]])
-  })
-
   test("commands on a single entity may change the program's own object", async () => {
     const settings = new Map<string, number>()
     const fold: Fold<typeof settings> = {
@@ -149,43 +144,6 @@ describe('sharing alone is no mistake:', () => {
     }
     for (const fact of ['x', 'y']) await store.execute(fold, 'settings', () => ({ fact }))
     expect(settings.size).toBe(2)
-  })
-
-  test('projections whose functions come from one helper may fill one object', async () => {
-    const tables = { a: 0, b: 0 }
-    const counting = (key: 'a' | 'b') => ({
-      initial: () => tables,
-      apply: () => void tables[key]++,
-    })
-    await store.append([
-      { entity: 'a', fact: 'counted' },
-      { entity: 'b', fact: 'counted' },
-    ])
-    for (const entity of ['a', 'b'] as const)
-      await store.project(counting(entity), { entity, fact: 'counted' }).upTo()
-    expect(tables).toEqual({ a: 1, b: 1 })
-  })
-
-  test("a projection with the program's own map can be started again with another filter", async () => {
-    const seen = new Set<string>()
-    const fold: Fold<typeof seen> = { initial: () => seen, apply: (all, { fact }) => all.add(fact) }
-    await store.append([
-      { entity: 'a', fact: 'first' },
-      { entity: 'a', fact: 'second' },
-    ])
-    for (const fact of [['first'], ['first', 'second']]) {
-      const projection = store.project(fold, { fact })
-      expect([...(await projection.upTo())]).toEqual(fact)
-      await projection.close()
-    }
-  })
-
-  test('two projections may each fill their part of one object', async () => {
-    const tables = { a: 0, b: 0 }
-    const initial = () => tables
-    await store.project({ initial, apply: (all) => void all.a++ }, { entity: 'a' }).upTo()
-    await store.project({ initial, apply: (all) => void all.b++ }, { entity: 'b' }).upTo()
-    expect(tables).toEqual({ a: 3, b: 2 })
   })
 
   test('a fold that shares nothing is examined only once', async () => {
@@ -251,46 +209,50 @@ test("an error of apply for a command's own event says that the event is written
   expect(await execute()).not.toHaveProperty('written')
 })
 
-test('a fold that begins with undefined is told once to use null', async () => {
-  const load = (initial: undefined | null) =>
-    store.load<unknown>({ initial: () => initial, apply: (_, { fact }) => fact }, 'a')
-  await load(null)
-  const warnings = await warningsOf('TETRALOG_FOLD_UNDEFINED', async () => {
-    await load(undefined)
-    await load(undefined)
+test('a fold that begins with undefined is told to use null', async () => {
+  const fold = (initial: undefined | null): Fold<unknown> => ({
+    initial: () => initial,
+    apply: (_, { fact }) => fact,
   })
-  expect(warnings).toEqual(once('Use null'))
+  expect(await stateOf(fold(null), 'a')).toBe('f2')
+  for (const use of [
+    () => store.load(fold(undefined), 'a'),
+    () => store.execute(fold(undefined), 'a', () => {}),
+    async () => store.project(fold(undefined)).upTo(),
+  ])
+    expect((await rejectedArgument(use, 'fold.initial')).message).toContain('() => null')
 })
 
-describe('a frozen object in a saved state', () => {
+describe('a frozen object in the state of a named fold', () => {
   const PAID = Object.freeze({ label: 'paid' })
   const saving = (name: string, apply: Fold<object>['apply']): Fold<object> => ({
     name,
+    revision: 1,
     snapshotEvery: 1,
     initial: () => ({}),
     apply,
   })
 
-  test('is reported once for the fold', async () => {
+  test('keeps its identity, because that state is not saved', async () => {
     const fold = saving('constant', () => ({ status: PAID }))
-    const warnings = await warningsOf('TETRALOG_FOLD_CONSTANT', async () => {
-      for (const entity of ['a', 'b']) await store.load(fold, entity)
-    })
-    expect(warnings).toEqual(once('Compare it by value'))
+    const warnings = await warningsOf('TETRALOG_NO_SNAPSHOT', () => store.load(fold, 'a'))
+    expect(warnings).toEqual(once('keep a string'))
+    await reopen()
+    expect(((await stateOf(fold, 'a')) as { status: object }).status).toBe(PAID)
   })
 
-  test("is not reported if the whole state is frozen, or if it is an event's tags", async () => {
+  test("is no obstacle if the whole state is frozen, or if it is an event's tags", async () => {
     const frozen = saving('frozen', () => Object.freeze({ status: PAID }))
     const tagged = saving('tagged', (_, { tags }) => ({ tags }))
     for (const fold of [frozen, tagged]) await store.load(fold, 'a')
   })
 })
 
-describe('folds with one name and one source text', () => {
-  const CHANGED = 'TETRALOG_FOLD_CHANGED'
+describe('folds with one name, revision and source text', () => {
   let applied = 0
   const times = (name: string, factor: number): Fold<{ sum: number }> => ({
     name,
+    revision: 1,
     snapshotEvery: 1,
     initial: () => ({ sum: 0 }),
     apply(state) {
@@ -306,16 +268,14 @@ describe('folds with one name and one source text', () => {
     ['a command', async (fold) => (await store.execute(fold, 'a', () => {})).state],
     ['a query', async (fold) => (await store.load(fold, [{ entity: 'a' }])).state],
     ['a projection', (fold) => store.project(fold, { entity: 'a' }).upTo()],
-  ])('get their own states and one warning in %s', async (name, run) => {
+  ])('get their own states in %s', async (name, run) => {
     const [ones, tens] = [times(name, 1), times(name, 10)]
     const sums: number[] = []
-    const warnings = await warningsOf(CHANGED, async () => {
-      for (const fold of [ones, tens, ones, times(name, 100)]) {
-        sums.push((await run(fold)).sum)
-        await reopen()
-      }
-    })
-    expect([sums, warnings]).toEqual([[3, 30, 3, 300], once('a name of its own')])
+    for (const fold of [ones, tens, ones, times(name, 100)]) {
+      sums.push((await run(fold)).sum)
+      await reopen()
+    }
+    expect(sums).toEqual([3, 30, 3, 300])
   })
 
   test('are told apart in concurrent loads, and after each has used its own state', async () => {
@@ -324,9 +284,7 @@ describe('folds with one name and one source text', () => {
       expect([await sumOf(ones, 'a'), await sumOf(tens, 'b')]).toEqual([3, 20])
       await reopen()
     }
-    await warningsOf(CHANGED, async () => {
-      expect(await Promise.all([sumOf(tens), sumOf(tens)])).toEqual([30, 30])
-    })
+    expect(await Promise.all([sumOf(tens), sumOf(tens)])).toEqual([30, 30])
   })
 
   test('are told apart over encrypted events', async () => {
@@ -335,10 +293,7 @@ describe('folds with one name and one source text', () => {
     await first.load(times('encrypted', 1), [{}])
     await first.close()
     const second = await open()
-    const warnings = await warningsOf(CHANGED, async () => {
-      expect((await second.load(times('encrypted', 10), [{}])).state).toEqual({ sum: 20 })
-    })
-    expect(warnings).toHaveLength(1)
+    expect((await second.load(times('encrypted', 10), [{}])).state).toEqual({ sum: 20 })
   })
 
   test('cost an inline fold one replay', async () => {
@@ -374,41 +329,23 @@ describe('folds with one name and one source text', () => {
 })
 
 describe('a projection that starts from its saved state', () => {
-  const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
-  const add = (set: Set<string>, { entity }: RecordedEvent) => void set.add(entity)
   async function saveAndRestart<S>(fold: Fold<S>): Promise<void> {
     await store.project(fold).upTo()
     await reopen()
   }
-
-  test('warns when the program reads the state that it took before', async () => {
-    const fold = { name: 'seen', initial: () => new Set<string>(), apply: add }
-    await saveAndRestart(fold)
-    const projection = store.project(fold)
-    const { state } = projection
-    expect((await projection.upTo()).size).toBe(2)
-    const read = () => [state.has('a'), state.size]
-    expect(await warningsOf(OUTDATED, read)).toEqual(once('former state'))
-  })
-
-  test("warns when the program's own object misses an event", async () => {
-    const filling = (own: Set<string>) => ({ name: 'own', initial: () => own, apply: add })
-    await saveAndRestart(filling(new Set()))
-    const projection = store.project(filling(new Set()))
-    const append = async () => projection.upTo(await store.append(eventsOf('c', 1)))
-    expect(await warningsOf(OUTDATED, append)).toEqual(once("program's own object"))
-  })
 
   test('leaves the constants in its initial state alone', async () => {
     const rates = new Map([['euro', 1]])
     const EMPTY = { sum: 0, rates }
     const copying: Fold<typeof EMPTY> = {
       name: 'copying',
+      revision: 1,
       initial: () => EMPTY,
       apply: (state) => ({ ...state, sum: state.sum + 1 }),
     }
     const changing: Fold<typeof EMPTY> = {
       name: 'changing',
+      revision: 1,
       initial: () => ({ ...EMPTY }),
       apply: (state) => void state.sum++,
     }
@@ -444,7 +381,12 @@ describe('a projection that fails', () => {
 test.each([0, 1])(
   'a partial state can be saved if the newest events have expired, and %i are left',
   async (left) => {
-    const count: Fold<number> = { name: 'count', initial: () => 0, apply: (events) => events + 1 }
+    const count: Fold<number> = {
+      name: 'count',
+      revision: 1,
+      initial: () => 0,
+      apply: (events) => events + 1,
+    }
     const at = (clock: Date) => ({ entity: 'sensor', fact: 'measured', clock })
     await store.append([...Array(left).fill(at(new Date())), at(new Date(0)), at(new Date(0))])
     const rule = {

@@ -21,6 +21,7 @@ interface Count {
 
 const count: Fold<Count> = {
   name: 'count',
+  revision: 1,
   snapshotEvery: 50,
   initial: () => ({ events: 0 }),
   apply: (state) => {
@@ -161,6 +162,7 @@ test('with and without snapshots, every state is the same', { tags: 'slow' }, as
   const entity = fc.constantFrom('a', 'b')
   const fold: Fold<number[]> = {
     name: 'seen',
+    revision: 1,
     snapshotEvery: 5,
     initial: () => [],
     apply: (all, event) => [...all, event.position],
@@ -190,7 +192,6 @@ test('with and without snapshots, every state is the same', { tags: 'slow' }, as
 
 describe('a state of another revision', () => {
   test('is not used, and replaced', async () => {
-    allowWarnings('TETRALOG_FOLD_CHANGED')
     await store.load({ ...count, revision: 2 }, 'a')
     for (const revision of [1, 3]) {
       const fold = { ...count, revision }
@@ -235,6 +236,7 @@ test('snapshots that the application deletes are gone for folds too', async () =
 test('what is redacted leaves every state, and what is restored comes back', async () => {
   const payloads: Fold<unknown[]> = {
     name: 'payloads',
+    revision: 1,
     snapshotEvery: 2,
     initial: () => [],
     apply: (all, event) => [...all, event.payload],
@@ -297,18 +299,15 @@ test('a projection is still saved after other events were deleted and purged', a
 describe('a saved state that may be another one is made anew:', () => {
   const changed = 'TETRALOG_FOLD_CHANGED'
 
-  test('that of a fold with the same name and other functions, with a warning', async () => {
+  test('that of a fold with the same name and other functions', async () => {
     const versions = {
       ...count,
       apply: (_: Count, { version }: RecordedEvent) => ({ events: version }),
     }
     const load = (fold: Fold<Count>) => store.load(fold, 'a').then(({ state }) => state.events)
-    const warnings = await warningsOf(changed, async () => {
-      expect([await load(count), await load(versions)]).toEqual([60, 59])
-      // Made anew in each call, as many folds are.
-      expect([await load({ ...count }), await load({ ...versions })]).toEqual([60, 59])
-    })
-    expect(warnings).toEqual([expect.stringContaining("fold 'count'")])
+    expect([await load(count), await load(versions)]).toEqual([60, 59])
+    // Made anew in each call, as many folds are.
+    expect([await load({ ...count }), await load({ ...versions })]).toEqual([60, 59])
   })
 
   test('that of a first state with other members', async () => {
@@ -321,6 +320,7 @@ describe('a saved state that may be another one is made anew:', () => {
   test('that of payloads without an upcast, or with one', async () => {
     const payloads: Fold<unknown[]> = {
       name: 'payloads',
+      revision: 1,
       snapshotEvery: 1,
       initial: () => [],
       apply: (all, { payload }) => void all.push(payload),
@@ -356,9 +356,14 @@ describe('a state that a copy would change', () => {
   }
 
   test('is refused at the first use of its fold', async () => {
-    const money = { name: 'money', initial: () => new Money(), apply: () => {} }
+    const money = { name: 'money', revision: 1, initial: () => new Money(), apply: () => {} }
     await rejectedArgument(() => store.load(money, 'a'), 'fold.initial')
-    const functions = { name: 'functions', initial: () => ({ f: () => 0 }), apply: () => {} }
+    const functions = {
+      name: 'functions',
+      revision: 1,
+      initial: () => ({ f: () => 0 }),
+      apply: () => {},
+    }
     await rejectedArgument(() => store.execute(functions, 'a', () => {}), 'fold.initial')
     expect((await store.load({ ...money, name: undefined }, 'a')).state).toBeInstanceOf(Money)
   })
@@ -367,6 +372,7 @@ describe('a state that a copy would change', () => {
     allowWarnings('TETRALOG_NO_SNAPSHOT')
     const carts: Fold<{ lines: unknown[] }> = {
       name: 'carts',
+      revision: 1,
       initial: () => ({ lines: [] }),
       apply: (state, { entity }) => void state.lines.push(entity === 'b' && { price: new Money() }),
     }
@@ -387,6 +393,7 @@ describe('a state that a copy would change', () => {
     process.on('warning', listen)
     const sums: Fold<{ last?: Money }> = {
       name: 'sums',
+      revision: 1,
       snapshotEvery: 1,
       initial: () => ({}),
       apply: (state, event: RecordedEvent) => {

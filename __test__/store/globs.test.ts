@@ -50,7 +50,9 @@ describe.each([...GLOBS, ['a list of ids', IDS] as [string, Filter]])('%s', (_, 
     ])
     const facts = ['eu.placed', 'us.placed']
     expect((await store.load({ ...seen, facts }, [match])).state).toEqual([0, 2])
-    expect(await store.project({ ...seen, name: 'seen' }, match).upTo()).toEqual([0, 2])
+    expect(await store.project({ ...seen, name: 'seen', revision: 1 }, match).upTo()).toEqual([
+      0, 2,
+    ])
     expect((await store.export(`${temporaryFolder()}/out`, { match })).events).toBe(2)
   })
 
@@ -104,7 +106,7 @@ describe.each([...GLOBS, ['a list of ids', IDS] as [string, Filter]])('%s', (_, 
   test('redacts and deletes, which outdates a saved state', async () => {
     const store = await shop()
     const load = async () =>
-      (await store.load({ ...seen, name: 's', snapshotEvery: 1 }, [match])).state
+      (await store.load({ ...seen, name: 's', revision: 1, snapshotEvery: 1 }, [match])).state
     expect((await store.redact(match)).events).toBe(2)
     await store.compact()
     expect(await load()).toEqual([0, 2])

@@ -168,18 +168,18 @@ describe('a fold over an entity', () => {
   })
 
   test('does not hold back a rule behind its own snapshot, but another fold does', async () => {
-    const own = { ...count, name: 'own' }
+    const own = { ...count, name: 'own', revision: 1 }
     const save = async (entity: string) =>
       store.snapshots.save(entity, { name: 'own', revision: 1, ...(await store.load(own, entity)) })
     await save('till:1')
     await save('customer:1')
-    await store.load({ ...count, name: 'other' }, 'customer:2')
+    await store.load({ ...count, name: 'other', revision: 1 }, 'customer:2')
     expect(await left({ behindSnapshot: 'own' })).toEqual([0, 1, 2, 3, 4, 6])
     expect((await onlyHold()).message).toContain("the fold 'other' needs all facts of 'customer:*'")
   })
 
   test('keeps holding what an earlier version needed, until that alone is released', async () => {
-    const credits = { ...count, name: 'credits' }
+    const credits = { ...count, name: 'credits', revision: 1 }
     await store.load(credits, 'customer:1')
     await left({ match: { fact: 'used' } })
     const { name, message } = await onlyHold()
@@ -219,7 +219,7 @@ describe('a fold over a query', () => {
   })
 
   test.each([
-    ['has a name', () => store.load({ ...count, name: 'uses' }, USED)],
+    ['has a name', () => store.load({ ...count, name: 'uses', revision: 1 }, USED)],
     ['runs a command', () => store.execute(count, USED, () => {})],
   ])('holds by fact if it %s, so that a purge cannot fail it', async (_, use) => {
     await use()
@@ -235,9 +235,9 @@ describe('a fold over a query', () => {
     for (const _ of ['expired', 'purged']) {
       await expect(store.load(count, USED)).rejects.toMatchObject(HIDDEN)
       await expect(store.project(count, USED).upTo()).rejects.toMatchObject(HIDDEN)
-      await expect(store.project({ ...count, name: 'new' }, USED).upTo()).rejects.toMatchObject(
-        HIDDEN,
-      )
+      await expect(
+        store.project({ ...count, name: 'new', revision: 1 }, USED).upTo(),
+      ).rejects.toMatchObject(HIDDEN)
       expect((await store.load(count, USED, { partial: true })).state).toBe(0)
       expect((await store.load(count, [{ fact: 'never' }])).state).toBe(0)
       await store.compact()
@@ -262,7 +262,7 @@ describe('a fold over a query', () => {
   })
 
   test('holds nothing beside the projection whose state it loads', async () => {
-    const uses = { ...count, name: 'uses' }
+    const uses = { ...count, name: 'uses', revision: 1 }
     await store.project(uses, USED).upTo()
     await store.load(uses, USED)
     expect(await left()).toEqual([])
@@ -350,8 +350,8 @@ test('no command succeeds on an entity that then loses its history', async () =>
 
 test('an undeletion that would destroy the only record of expired events needs partial', async () => {
   const [totals, own] = [
-    { ...count, name: 'totals' },
-    { ...count, name: 'own' },
+    { ...count, name: 'totals', revision: 1 },
+    { ...count, name: 'own', revision: 1 },
   ]
   await store.append([old('a'), recent('a', 'noted'), recent('a'), recent('b')])
   const { id } = await store.delete({ fact: 'noted' })
@@ -376,7 +376,7 @@ test('an undeletion is not refused for another deletion between its events', asy
   await store.append([old('a'), recent('b'), recent('a', 'noted'), recent('b'), recent('a')])
   await store.delete({ fact: 'noted' })
   const { id } = await store.delete('b')
-  const projection = store.project({ ...count, name: 'totals' }, { entity: 'a' })
+  const projection = store.project({ ...count, name: 'totals', revision: 1 }, { entity: 'a' })
   await projection.upTo()
   expect(await left()).toEqual([4])
   expect(await store.undelete(id)).toMatchObject({ events: 2 })
@@ -384,7 +384,7 @@ test('an undeletion is not refused for another deletion between its events', asy
 })
 
 describe('a stopped projection', () => {
-  const totals = { ...count, name: 'totals' }
+  const totals = { ...count, name: 'totals', revision: 1 }
 
   test('holds for as long as it takes', async () => {
     const time = manualTime()
@@ -421,7 +421,7 @@ describe('a stopped projection', () => {
 
 describe('a legal deadline', () => {
   test('is delayed by no hold, and whatever lacks the events says so', async () => {
-    const totals = { ...count, name: 'totals' }
+    const totals = { ...count, name: 'totals', revision: 1 }
     const projection = store.project(totals, {})
     await projection.upTo()
     await projection.close()

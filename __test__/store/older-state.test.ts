@@ -11,7 +11,7 @@ import { keys, SIGNING } from '../helpers/keys.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
-const count: Fold<number> = { name: 'count', initial: () => 0, apply: (n) => n + 1 }
+const count: Fold<number> = { name: 'count', revision: 1, initial: () => 0, apply: (n) => n + 1 }
 const trial = { name: 'trial', match: {}, maxCount: 1 }
 const lost = { code: 'ERR_STATE_LOST' }
 

@@ -5,7 +5,6 @@ import { type Consumer, type Fold, type Projection, Store, type Subscription } f
 import { resultBudget } from '../../src/base/loop/turn-budget.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { eventsOf, memoryStore, positions, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const turn = () => new Promise(setImmediate)
 
@@ -72,7 +71,6 @@ describe('a follower that ends between two parts of a batch', () => {
 })
 
 test('a read model whose apply() fails when it is aborted is not saved in the middle of a batch', async () => {
-  allowWarnings('TETRALOG_APPLY_FAILED')
   const store = await memoryStore()
   await store.append(eventsOf('a', 4))
   const controller = new AbortController()

@@ -21,7 +21,7 @@ test('a store in use has no problems, and a closed one rejects', async () => {
   expect(await store.problems()).toEqual([])
   await store.append(PLACED)
   await (await store.consume('mailer', {}, () => {}, { from: 'start' })).upTo()
-  await store.project({ name: 'count', initial: () => 0, apply: (n) => n + 1 }).upTo()
+  await store.project({ name: 'count', revision: 1, initial: () => 0, apply: (n) => n + 1 }).upTo()
   expect(await store.problems()).toEqual([])
   await store.close()
   await rejected(() => store.problems(), 'ERR_CLOSED')
@@ -99,7 +99,12 @@ describe('a consumer', () => {
 })
 
 describe('a projection', () => {
-  const failing = { name: 'total', initial: () => 0, apply: () => expect.fail('not a number') }
+  const failing = {
+    name: 'total',
+    revision: 1,
+    initial: () => 0,
+    apply: () => expect.fail('not a number'),
+  }
 
   test.each(['closed', 'started again'])(
     'that has failed is listed until it is %s',

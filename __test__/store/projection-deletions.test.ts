@@ -18,7 +18,7 @@ beforeEach(async () => {
 })
 
 test.each([undefined, 'names'])('upTo() waits for the rebuild, with the name %s', async (name) => {
-  const list = store.project({ ...names, name }, REGISTERED)
+  const list = store.project({ ...names, name, revision: 1 }, REGISTERED)
   expect(await list.upTo()).toEqual(['a', 'b'])
   const { id } = await store.delete('a')
   expect(await list.upTo()).toEqual(['b'])
@@ -27,7 +27,10 @@ test.each([undefined, 'names'])('upTo() waits for the rebuild, with the name %s'
   await store.redact('b', { members: ['name'] })
   expect(await list.upTo()).toEqual(['a', undefined])
   await list.close()
-  expect(await store.project({ ...names, name }, REGISTERED).upTo()).toEqual(['a', undefined])
+  expect(await store.project({ ...names, name, revision: 1 }, REGISTERED).upTo()).toEqual([
+    'a',
+    undefined,
+  ])
 })
 
 test('the state changes without upTo() too', async () => {

@@ -23,6 +23,7 @@ interface Count {
 
 const count: Fold<Count> = {
   name: 'count',
+  revision: 1,
   initial: () => ({ events: 0 }),
   apply: (state) => void state.events++,
 }
@@ -86,6 +87,7 @@ describe('before a rule hides events', () => {
   }, async () => {
     const large: Fold<string[]> = {
       name: 'large',
+      revision: 1,
       initial: () => [],
       apply: (all, { entity }) => void all.push(entity.repeat(9 << 20)),
     }
@@ -114,6 +116,7 @@ describe('a rule waits, and problems() says why,', () => {
     }
     const sums: Fold<{ last?: Money }> = {
       name: 'money',
+      revision: 1,
       initial: () => ({}),
       apply: () => ({ last: new Money() }),
     }

@@ -4,11 +4,9 @@ import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Fold, generateKey, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { holdMessages } from '../helpers/retention.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 
-const OUTDATED = 'TETRALOG_PROJECTION_OUTDATED'
 const count: Fold<number> = { initial: () => 0, apply: (events) => events + 1 }
-const named = { ...count, name: 'count' }
+const named = { ...count, name: 'count', revision: 1 }
 const entity = 'machine:1'
 const measured = { fact: 'measured' }
 const once = (text: string) => [expect.stringContaining(text)]
@@ -91,7 +89,10 @@ describe('a running projection', () => {
     'with the name %s drops deleted and redacted data',
     async (name) => {
       const apply = vi.fn((all: unknown[], event: RecordedEvent) => [...all, authorOf(event)])
-      const projection = store.project({ name, initial: (): unknown[] => [], apply }, { entity })
+      const projection = store.project(
+        { name, revision: 1, initial: (): unknown[] => [], apply },
+        { entity },
+      )
       await projection.upTo()
       await store.delete(measured)
       await store.redact(entity, { members: ['by'] })
@@ -187,49 +188,6 @@ testOfWriter("a rule expires events with the fact 'erased' in other stores", asy
   await audit.append({ entity, fact: 'erased' })
   await time.advance(600_000)
   expect(await audit.query().count()).toBe(0)
-})
-
-describe('a reference to a state that a rebuild has replaced', () => {
-  type Seen = { total: number; positions: Set<number> }
-  const seen: Fold<Seen> = {
-    initial: () => ({ total: 0, positions: new Set() }),
-    apply(state, { position }) {
-      state.total++
-      state.positions.add(position)
-      return state
-    },
-  }
-
-  test.each<[string, (state: Seen) => () => number]>([
-    ['the state', (state) => () => state.total],
-    [
-      'a collection in it',
-      ({ positions }) =>
-        () =>
-          positions.size,
-    ],
-  ])('warns when %s is used after it has missed an event', async (_, keep) => {
-    const projection = store.project(seen)
-    const read = keep(await projection.upTo())
-    await store.delete(measured)
-    await store.compact()
-    expect([(await projection.upTo()).total, read()]).toEqual([1, 4])
-    await store.append({ entity, ...measured })
-    expect((await projection.upTo()).total).toBe(2)
-    const readTwice = () => expect([read(), read()]).toEqual([4, 4])
-    expect(await warningsOf(OUTDATED, readTwice)).toEqual(once('its former state'))
-  })
-
-  test('is left alone if apply returns a new state for each event', async () => {
-    const apply = ({ total }: { total: number }) => ({ total: total + 1 })
-    const projection = store.project({ initial: () => ({ total: 0 }), apply })
-    const former = await projection.upTo()
-    await store.delete(measured)
-    await store.compact()
-    await projection.upTo()
-    await store.append({ entity, ...measured })
-    expect([former, await projection.upTo()]).toStrictEqual([{ total: 4 }, { total: 2 }])
-  })
 })
 
 test('close() ends the rebuild that a deletion has started', async () => {

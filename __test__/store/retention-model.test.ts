@@ -14,6 +14,7 @@ const FACTS = ['measured', 'seen', 'moved']
 
 const positions: Fold<number[]> = {
   name: 'positions',
+  revision: 1,
   snapshotEvery: 3,
   initial: () => [],
   apply: (all, { position }: RecordedEvent) => void all.push(position),

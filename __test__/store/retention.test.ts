@@ -17,6 +17,7 @@ const PATIENTLY = { timeout: 10_000 }
 
 const count: Fold<{ events: number }> = {
   name: 'count',
+  revision: 1,
   snapshotEvery: 3,
   initial: () => ({ events: 0 }),
   apply: (state) => void state.events++,

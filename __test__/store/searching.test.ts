@@ -25,6 +25,7 @@ const entitiesOf = async (events: Reading<RecordedEvent>) =>
   (await events.toArray()).map(({ entity }) => entity).join('')
 const owners = {
   name: 'owners',
+  revision: 1,
   snapshotEvery: 1,
   initial: () => '',
   apply: (all: string, { entity }: RecordedEvent) => all + entity,

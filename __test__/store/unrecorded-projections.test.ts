@@ -8,7 +8,7 @@ import { embeddedContextOf, eventsOf, openStore, temporaryFolder } from '../help
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { warningsOf } from '../helpers/warnings.js'
 
-const COUNT = { name: 'count', initial: () => 0, apply: (count: number) => count + 1 }
+const COUNT = { name: 'count', revision: 1, initial: () => 0, apply: (count: number) => count + 1 }
 const LAST = { name: 'last', match: { entity: 'a' }, maxCount: 1 }
 
 /** Opens a store with ten events, and starts a projection while its record does not fit on the disk. */

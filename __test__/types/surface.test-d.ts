@@ -1,5 +1,6 @@
 // Programs over all that a store offers. They must compile, errors included, and are not run.
 import {
+  copyState,
   type EventType,
   type Filter,
   type Fold,
@@ -79,6 +80,9 @@ const totals = store.project(
   { fact: 'placed' },
 )
 ;(await totals.upTo()).get('ada')?.toFixed()
+// @ts-expect-error Only `apply` may change the state.
+totals.state.clear()
+copyState(totals.state).set('ada', 0)
 
 // A job for each event.
 const mails = await store.consume(

@@ -4,6 +4,7 @@ import type { EventType, Schemas } from 'tetralog'
 export interface Domain<S, E extends EventType> {
   readonly fold: {
     readonly name: string
+    readonly revision: number
     readonly initial: () => S
     readonly apply: (state: S, event: E) => void
   }

@@ -27,6 +27,7 @@ export interface Order {
 
 const fold = {
   name: 'order',
+  revision: 1,
   initial: (): Order => ({ status: 'new', items: [] }),
   apply(order: Order, { fact, payload }: OrderEvent): void {
     if (fact === 'placed') order.status = 'open'

@@ -18,6 +18,7 @@ export const stock: Domain<Stock, StockEvent> = {
   schemas,
   fold: {
     name: 'stock',
+    revision: 1,
     initial: () => ({ available: 0 }),
     apply(state, { fact, payload }) {
       state.available += fact === 'delivered' ? payload.quantity : -payload.quantity

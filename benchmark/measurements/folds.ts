@@ -31,7 +31,7 @@ export function folds(settings: Settings): Measurement {
     unit: 'ms',
     size: `${eventCount} events`,
     contenders: [
-      contender('load(), with a snapshot', 'tetralog', { ...fold, name: 'account' }),
+      contender('load(), with a snapshot', 'tetralog', { ...fold, name: 'account', revision: 1 }),
       contender('load(), without', 'control', fold),
     ],
   }

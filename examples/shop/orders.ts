@@ -6,6 +6,7 @@ export type OrderStatus = 'unknown' | OrderEvent['fact']
 
 export const status: Fold<OrderStatus, ShopEvent> = {
   name: 'status',
+  revision: 1,
   decrypt: false,
   initial: () => 'unknown',
   apply: (before, { fact }) =>

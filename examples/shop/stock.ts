@@ -12,6 +12,7 @@ function countAfter(count: number, event: RecordedEvent<ShopEvent>): number {
 /** The number of an item that nobody has ordered. */
 const free: Fold<number, ShopEvent> = {
   name: 'free',
+  revision: 1,
   decrypt: false,
   initial: () => 0,
   apply: countAfter,
@@ -20,6 +21,7 @@ const free: Fold<number, ShopEvent> = {
 /** A read model in memory: what is left of each item. */
 export const levels: Fold<Map<string, number>, ShopEvent> = {
   name: 'levels',
+  revision: 1,
   facts: ['delivered', 'reserved', 'released'],
   initial: () => new Map(),
   apply: (items, event) => {

@@ -216,6 +216,26 @@ export const races = [
     edits: [['features/folds/projection-state.ts', 'origin, undefined, true', 'origin, undefined']],
   },
   {
+    name: 'fold-trusts-the-state-of-other-code',
+    workload: 'commands',
+    mode: 'embedded',
+    edits: [
+      [
+        'features/folds/trust.ts',
+        'if (!hasAll) return USELESS',
+        'return hasAll ? TRUSTED : USELESS',
+      ],
+    ],
+  },
+  {
+    name: 'rule-relies-on-a-fold-without-a-revision',
+    workload: 'commands',
+    mode: 'embedded',
+    edits: [
+      ['features/folds/provisional-snapshots.ts', 'if (head === undefined) continue', 'continue'],
+    ],
+  },
+  {
     name: 'command-decides-on-deleted-events',
     workload: 'contention',
     mode: 'connected',

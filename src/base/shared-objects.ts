@@ -31,9 +31,12 @@ class SharedObject {
   /** The first input whose state has it. */
   #input: string
   hasOtherInputs = false
+  /** A projection may be rebuilt, or start from a saved state, so it must own all that it changes. */
+  readonly isOfProjection: boolean
   #credit = FIRST_CREDIT
 
-  constructor(object: object, input: string) {
+  constructor(object: object, input: string, isOfProjection: boolean) {
+    this.isOfProjection = isOfProjection
     this.object = object
     this.#input = input
   }
@@ -43,7 +46,7 @@ class SharedObject {
   }
 
   get isMisused(): boolean {
-    return this.isChanged && this.hasOtherInputs
+    return this.isChanged && (this.hasOtherInputs || this.isOfProjection)
   }
 
   noteInput(input: string): void {
@@ -95,12 +98,20 @@ export function initialStateOf<S, E extends EventType>(
   if (known === NOTHING) return fold.initial()
   // The state comes from the last call, because the program may keep a reference to what that returns.
   const other = fold.initial()
+  if (other === undefined) {
+    throw invalidArgument(
+      'fold.initial',
+      'returns undefined, to which apply could never return, because that result leaves the state as it is: write initial: () => null, and return null for a state that is absent',
+    )
+  }
   if (!isObject(other)) return other
   const state = fold.initial()
   const shared = commonObjects(state, other).map((object) => {
     const use =
-      known?.find((one) => one.object === object) ??
-      (isProjection ? new SharedObject(object, input) : useOf(String(fold.apply), object, input))
+      known?.find((one) => one.object === object && (one.isOfProjection || !isProjection)) ??
+      (isProjection
+        ? new SharedObject(object, input, true)
+        : useOf(String(fold.apply), object, input))
     isAnyShared = true
     use.noteInput(input)
     return use
@@ -143,15 +154,9 @@ function commonObjects(state: unknown, other: object): object[] {
 
 function useOf(text: string, object: object, input: string): SharedObject {
   const uses = usesByObject.get(object) ?? new Map<string, SharedObject>()
-  const use = uses.get(text) ?? new SharedObject(object, input)
+  const use = uses.get(text) ?? new SharedObject(object, input, false)
   usesByObject.set(object, uses.set(text, use))
   return use
-}
-
-/** Lets a later projection of a fold take over the objects of one that has stopped. */
-export function releaseShared(fold: object): void {
-  if (!sharedByFold.get(fold)?.some(({ hasOtherInputs }) => hasOtherInputs))
-    sharedByFold.delete(fold)
 }
 
 /** Returns the objects that a fold's initial states share, and whether `apply` has been seen to change each. */
@@ -177,10 +182,14 @@ export function watchingShared<T>(fold: Pick<Fold<unknown>, 'name'>, apply: () =
 }
 
 function refuseMisuse(fold: Pick<Fold<unknown>, 'name'>, shared: readonly SharedObject[]): void {
-  if (!shared.some(({ isMisused }) => isMisused)) return
+  const misused = shared.find(({ isMisused }) => isMisused)
+  if (misused === undefined) return
+  const problem = misused.isOfProjection
+    ? 'returns the same object again, and apply has changed it, so the projection could not be rebuilt'
+    : 'gives one object to the states of several entities or queries, and apply has changed it for all of them'
   const which = fold.name === undefined ? '' : `of '${fold.name}' `
   throw invalidArgument(
     'fold.initial',
-    `${which}gives one object to the states of several entities or queries, and apply has changed it for all of them: create every object inside initial(), as in () => ({ items: [] }) or () => structuredClone(EMPTY)`,
+    `${which}${problem}: create every object inside initial(), as in () => ({ items: [] }) or () => structuredClone(EMPTY)`,
   )
 }

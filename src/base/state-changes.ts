@@ -1,21 +1,16 @@
 // Notices that a `decide` has changed a state of which it got no copy. 'tetralog/client' uses this file too, so it must not
 // import from Node.js.
-import { contentsOf, isObject, isSameContents } from './contents.js'
+import { contentsOf, isData, isObject, isSameContents } from './contents.js'
 
-/** The method by which the test kit sets `watchDecide` in the context of a `Store`. */
-export const WATCH_DECIDE = Symbol.for('tetralog.watchDecide')
+/** Functions and instances of classes may keep data where no comparison finds it. */
+const isOpaque = (value: unknown): boolean =>
+  typeof value === 'function' || (isObject(value) && !isData(value))
 
-/** Must call `decide`, and return or throw what that does. */
-export type DecideWatcher = (
-  fold: { readonly name?: string | undefined; readonly apply: unknown },
-  state: unknown,
-  decide: () => unknown,
-) => unknown
-
-/** Returns a function that tells whether a state has changed since this call. It cannot see private fields. */
+/** Returns a function that tells whether a state may have changed since this call. */
 export function changeDetector(state: unknown): () => boolean {
+  if (isOpaque(state)) return () => true
   if (!isObject(state)) return () => false
-  const list = () => contentsOf(state, Number.POSITIVE_INFINITY, () => true)
-  const before = list()
-  return () => !isSameContents(before, list())
+  const before = contentsOf(state, Number.POSITIVE_INFINITY)
+  if (before.some(isOpaque)) return () => true
+  return () => !isSameContents(before, contentsOf(state, Number.POSITIVE_INFINITY))
 }

@@ -228,12 +228,11 @@ export class Commands {
       const earlier = loaded.receipt
       if (earlier) return confirm().then(() => repeated(receiptOf(earlier), reading.signal))
       const offset = (loaded.version ?? loaded.head) as number
-      // A `Store` would pass a copy. Here, a state that `decide` has changed is loaded again for the caller.
-      const isNamed = isEntity && fold.name !== undefined
-      const hasChanged = isNamed ? changeDetector(loaded.state) : undefined
+      // A state that `decide` may have changed is loaded again for the caller.
+      const hasChanged = changeDetector(loaded.state)
       const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
       const events = eventsOf(decision, input)
-      const isChanged = hasChanged?.() === true
+      const isChanged = hasChanged()
       if (events.length === 0) {
         await confirm()
         if (!isChanged) return result(loaded.state, offset)

@@ -23,7 +23,6 @@ import type {
 } from '../types/index.js'
 import { assertEqual } from './equality.js'
 import { WatchedConsumers } from './watched-consumers.js'
-import { watchDecisions } from './watched-decisions.js'
 
 /** A function that calls the code under test. It receives the scenario's store and its manual clock, and is awaited. */
 export type Action<Events extends EventType = AnyEvents> = (
@@ -215,7 +214,6 @@ async function execute(
 ): Promise<void> {
   const { start, time = manualTime(), ...options } = setup
   const store = await Store.memory({ ...options, time })
-  watchDecisions(store)
   const [consumers, inputs] = [new WatchedConsumers(store, time), new Set<number>()]
   const run = async (): Promise<void> => {
     // Append them separately, because a batch cannot mix events with and without ids.

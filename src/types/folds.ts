@@ -26,6 +26,7 @@ import type { Query, Reducer } from './reads.js'
  * type OrderEvent = { fact: 'placed'; payload: { total: number } } | { fact: 'paid' }
  * const order: Fold<{ total: number; paid: boolean }, OrderEvent> = {
  *   name: 'order',
+ *   revision: 1,
  *   initial: () => ({ total: 0, paid: false }),
  *   apply: (state, event) => {
  *     if (event.fact === 'placed') state.total = event.payload.total
@@ -40,8 +41,9 @@ import type { Query, Reducer } from './reads.js'
 export interface Fold<S, E extends EventType = EventType> {
   /**
    * Returns the state before the first event. Create every object that `apply` changes inside it. If `apply` changes one
-   * that the states of two entities or queries share, the call rejects with `ERR_INVALID_ARGUMENT`. Use `null` for a
-   * state that is absent, because `apply` cannot return to `undefined`.
+   * that the states of two entities or queries share, the call rejects with `ERR_INVALID_ARGUMENT`, and so does a
+   * projection whose `apply` changes any object from outside. `undefined` is refused too, because `apply` could not return
+   * to it: use `null` for a state that is absent.
    */
   readonly initial: () => S
   /**
@@ -60,8 +62,8 @@ export interface Fold<S, E extends EventType = EventType> {
   readonly facts?: readonly E['fact'][] | undefined
   /**
    * Enables snapshots, which are saved under this name so that a load reads only recent events. Use a different name
-   * for each fold, also for those that one function or class creates. Two folds with the same name can get each other's
-   * states. The store warns when it notices that.
+   * for each fold, also for those that one function or class creates. Snapshots outlive the process only if
+   * the fold also has a `revision`.
    *
    * The state must then survive `structuredClone()`. Plain objects, arrays, `Map`, `Set`, `Date` and bytes do, but
    * functions and class instances do not. A snapshot may have up to 8 MiB, and the state of a projection up to 512 MiB.
@@ -70,8 +72,12 @@ export interface Fold<S, E extends EventType = EventType> {
    */
   readonly name?: string | undefined
   /**
-   * Raise this whenever `apply`, the store's `upcast` or the shape of the state changes. Snapshots of other revisions
-   * are not used, unless `upgrade` converts them. Default: 1.
+   * Lets saved states outlive the process, and lets retention rules rely on them. It is your promise to raise the number
+   * whenever the fold computes something else, as after a change to `apply`, to a function that it calls, or to the
+   * store's `upcast`. States of other revisions are not used, unless `upgrade` converts them.
+   *
+   * Without it, each process computes its states from the events, and starts only from those that the same fold has
+   * made in that process, from corrections, and from states whose events have expired.
    */
   readonly revision?: number | undefined
   /**
@@ -207,8 +213,8 @@ export interface ExecutedOver<S> {
  * The type of {@link Store.execute}, which runs a command: it loads a state, calls `decide`, and appends the returned
  * events with optimistic concurrency.
  *
- * `decide` may be asynchronous, and may run several times. It must not change the state, and must not append to the
- * events that it decides on, because that would make its own state out of date.
+ * `decide` may be asynchronous, and may run several times. Changes that it makes to the state are discarded. It
+ * must not append to the events that it decides on, because that would make its own state out of date.
  *
  * The overloads differ in what the command covers, an entity or a query, and in where the event types come from.
  */
@@ -370,14 +376,48 @@ export interface ProjectOptions {
     | undefined
 }
 
+/** The values that a view hands out as they are, or as copies. */
+type StateLeaf =
+  | string
+  | number
+  | bigint
+  | Date
+  | ArrayBufferView
+  | ((...given: never[]) => unknown)
+
+/**
+ * A projection's state as callers get it: a live view that is read-only at every depth. An attempt to change it throws
+ * `ERR_INVALID_ARGUMENT`. {@link copyState} makes a copy that you can change.
+ */
+export type ReadonlyState<S> = unknown extends S
+  ? S
+  : S extends StateLeaf
+    ? S
+    : S extends ReadonlyMap<infer K, infer V>
+      ? ReadonlyMap<K, ReadonlyState<V>>
+      : S extends ReadonlySet<infer V>
+        ? ReadonlySet<ReadonlyState<V>>
+        : { readonly [K in keyof S]: ReadonlyState<S[K]> }
+
+/** The result of {@link copyState}: the opposite of {@link ReadonlyState}. */
+export type WritableState<S> = unknown extends S
+  ? S
+  : S extends StateLeaf
+    ? S
+    : S extends ReadonlyMap<infer K, infer V>
+      ? Map<K, WritableState<V>>
+      : S extends ReadonlySet<infer V>
+        ? Set<WritableState<V>>
+        : { -readonly [K in keyof S]: WritableState<S[K]> }
+
 /**
  * A projection (read model): a state in this process's memory that is updated as events arrive. If `apply` throws, the
  * projection stops, and `state` and `upTo()` throw that error. If nobody waits for `upTo()` or `stopped`, it also warns
  * with `TETRALOG_PROJECTION_STOPPED`.
  */
 export interface Projection<S> extends AsyncDisposable {
-  /** The current state, which may lag behind the log. Only `apply` may change it. Read it at each use, because a saved state or a rebuild replaces it. */
-  readonly state: S
+  /** A read-only view of the current state, which may lag behind the log. */
+  readonly state: ReadonlyState<S>
   /** The state includes every matching event up to this position. -1 is the start of the log. */
   readonly position: number
   /**
@@ -395,7 +435,10 @@ export interface Projection<S> extends AsyncDisposable {
    * @param target A receipt, the result of a command, or a position. Default: the head at the time of the call.
    * @param options A `signal` that ends the wait. Without a target, they can be the first argument.
    */
-  upTo(target?: UpToTarget | Required<UpToOptions>, options?: UpToOptions): Promise<S>
+  upTo(
+    target?: UpToTarget | Required<UpToOptions>,
+    options?: UpToOptions,
+  ): Promise<ReadonlyState<S>>
   /** Stops the projection, and saves its state if the fold has a name. `state` stays readable. */
   close(): Promise<void>
 }

@@ -77,7 +77,7 @@ export interface NewSnapshot {
   readonly metadata?: unknown
   /**
    * Distinguishes several kinds of snapshot of one entity. `load()` and `execute()` use a snapshot that has their
-   * fold's name and revision. Default: `''`.
+   * fold's name and revision, which is 1 for a fold without one. Default: `''`.
    */
   readonly name?: string | undefined
   /** The revision of the code that built the state. Default: 1. */
@@ -103,7 +103,8 @@ export interface Snapshots {
    * automatic snapshots of a fold, it is kept until you delete it.
    *
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the entity has no event with this version, not even an
-   *   expired one, or the state cannot be copied.
+   *   expired one, or the state cannot be copied, or `revision` is left out although the fold of this name has another.
+   *   `ERR_WRONG_EXPECTED_VERSION` if that fold has saved a snapshot of a later version, and so would ignore this one.
    *   `ERR_LIMIT_EXCEEDED` above 48 MiB. Also `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or `ERR_CLOSED`.
    */
   save(entity: string, snapshot: NewSnapshot): Promise<void>

@@ -24,9 +24,23 @@ const markOf = ({ payload }: RecordedEvent): string =>
 /** A state is the list of its events' marks, so it shows any event that is missing or applied twice. */
 const foldOf = (name: string): Fold<string[]> => ({
   name,
+  revision: 1,
   snapshotEvery: pick([1, 3]),
   initial: () => listOf(),
   apply: (marks, event) => listOf(...marks, markOf(event)),
+})
+
+/** The same fold with another source text, as a second compiler would make it. */
+const rebuilt = (fold: Fold<string[]>): Fold<string[]> => ({
+  ...fold,
+  apply: (all, one) => listOf(...all.concat(markOf(one))),
+})
+
+/** A release with a mistake, whose states must never reach the corrected one. */
+const faulty = (fold: Fold<string[]>): Fold<string[]> => ({
+  ...fold,
+  revision: pick([undefined, 1]),
+  apply: (marks) => listOf(...marks, 'faulty'),
 })
 
 const isConflict = ({ code }: Failure): boolean =>
@@ -42,8 +56,11 @@ class CommandRun {
     ...{ deposits: chance(0.6), claims: chance(0.6), writes: chance(0.6), projects: chance(0.6) },
     ...{ expires: chance(0.6), compacts: chance(0.6), undeletes: chance(0.6) },
     ...{ subscribes: chance(0.6), projectsOnFullDisk: chance(0.5), threatens: chance(0.5) },
+    ...{ hasRevision: chance(0.8), hasTwoBuilds: chance(0.5), hasFaulty: chance(0.5) },
   }
-  readonly #history = foldOf('history')
+  readonly #firstBuild = { ...foldOf('history'), revision: this.#mix.hasRevision ? 1 : undefined }
+  /** The build that each process runs. */
+  readonly #builds = new Map<object, Fold<string[]>>()
   readonly #listing = foldOf('listing')
   readonly #totals = foldOf('totals')
   readonly #purging: Purging
@@ -68,6 +85,14 @@ class CommandRun {
     remark(JSON.stringify(this.#mix))
   }
 
+  get #history(): Fold<string[]> {
+    const isOther = this.#mix.hasTwoBuilds && this.#builds.size % 2 === 1
+    const build =
+      this.#builds.get(sim.current) ?? (isOther ? rebuilt(this.#firstBuild) : this.#firstBuild)
+    this.#builds.set(sim.current, build)
+    return build
+  }
+
   readonly program = (store: Store, machine: Machine): void => {
     const [{ world }, mix] = [this, this.#mix]
     const { callMs, operateMs } = mix
@@ -78,6 +103,7 @@ class CommandRun {
     if (mix.claims) world.repeat(2 * callMs, () => this.#claim(store))
     if (mix.writes) world.repeat(callMs, () => this.#write(store))
     if (mix.writes) world.repeat(operateMs, () => this.#remove(store))
+    if (mix.writes && mix.hasFaulty) world.repeat(operateMs, () => this.#runFaulty(store))
     if (mix.compacts) world.repeat(3 * operateMs, () => this.#purging.compact(store, machine))
     if (mix.expires) world.repeat(2 * operateMs, () => this.#setRule(store))
     if (mix.threatens) world.repeat(2 * operateMs, () => this.#threaten(store))
@@ -162,6 +188,16 @@ class CommandRun {
     await this.#change('undelete', () => store.undelete(id), isFinal)
   }
 
+  #runFaulty(store: Store): Promise<unknown> {
+    const what = pick([pick(this.#mix.notes), 'query', 'projection'])
+    return this.world.attempt(`faulty ${what}`, async () => {
+      if (what === 'query') return store.load(faulty(this.#listing), [NOTES])
+      if (what !== 'projection') return store.load(faulty(this.#history), what)
+      await using projection = store.project(faulty(this.#totals), NOTES)
+      return await projection.upTo()
+    })
+  }
+
   #compareOne(store: Store): Promise<unknown> {
     const what = pick([pick(this.#mix.notes), 'query', 'projection', 'standing'])
     return this.world.attempt(`compare ${what}`, () => this.#compare(store, what))
@@ -181,7 +217,10 @@ class CommandRun {
       fail(`a ${what.split(':')[0]}'s state differs from its events`, `${state}, not ${expected}`)
   }
 
-  async #stateWithEvents(store: Store, what: string): Promise<[string[], RecordedEvent[]]> {
+  async #stateWithEvents(
+    store: Store,
+    what: string,
+  ): Promise<[readonly string[], RecordedEvent[]]> {
     const upTo = (asOf: number) => store.query(NOTES, { asOf }).toArray()
     if (what === 'query') {
       const { state, head } = await store.load(this.#listing, [NOTES])
@@ -270,6 +309,8 @@ class CommandRun {
     for (const entity of mix.accounts)
       marks.push(...(await store.load(this.#history, entity)).state)
     if (new Set(marks).size < marks.length) fail('a command is stored twice', marks)
+    if (!mix.hasRevision && (await store.query(ACCOUNTS).count()) < marks.length)
+      fail('events have expired behind a fold without a revision')
     for (const mark of this.#acknowledged.keys())
       if (!marks.includes(mark)) fail('an acknowledged command is missing', mark)
     if (mix.projects && (this.#hasProjected || !mix.expires)) {

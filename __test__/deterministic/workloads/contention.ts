@@ -49,7 +49,8 @@ class ContentionRun {
   }
   readonly #fold: Fold<string[]> = {
     name: 'marks',
-    // A fold's own snapshot may overtake a correction, which is then ignored with a warning.
+    revision: 1,
+    // A fold's own snapshot may overtake a correction, which is then refused.
     snapshotEvery: this.#mix.beside === 'corrections' ? 1000 : pick([5, 30]),
     ...(this.#mix.hasFacts && { facts: ['marked'] }),
     initial: () => listOf(),

@@ -35,6 +35,7 @@ class EncryptionRun {
   }
   readonly #fold: Fold<string[]> = {
     name: 'secrets',
+    revision: 1,
     snapshotEvery: pick([1, 3]),
     initial: () => listOf(),
     apply: (all, event) => listOf(...all, ...secretsOf([event])),
@@ -96,7 +97,7 @@ class EncryptionRun {
     if (how === 'load') return (await store.load(this.#fold, [PEOPLE])).state
     await using projection = store.project({ ...this.#fold, name: 'view' }, PEOPLE)
     if (this.world.isBusy) await sleep(spread(1, 1500))
-    return await projection.upTo()
+    return [...(await projection.upTo())]
   }
 
   async #consume(store: Store): Promise<void> {

@@ -14,6 +14,8 @@ export function notUnicode(argument: string): Error {
 export function snapshotName(value: unknown, argument: string): string {
   const name = wellFormed(value, argument)
   if (name.includes('\0')) throw invalidArgument(argument, 'contains a NUL character; names cannot')
+  // The state log marks displaced states with this character.
+  if (name.endsWith('\x01')) throw invalidArgument(argument, 'must not end in the character U+0001')
   return name
 }
 

@@ -21,6 +21,7 @@ import {
 import { oldestUnfinished } from '../consumers/unfinished.js'
 import { mustReplay } from '../external-projections/outdated.js'
 import { type ExpiryStep, newestDue, spare } from '../folds/expiry-step.js'
+import { spareBehindProvisional } from '../folds/provisional-snapshots.js'
 import { filterOf, holdNameOf, NeedRecords } from './need-records.js'
 
 /** The name of the hold for folds that may have no record yet. */
@@ -58,6 +59,9 @@ export class Holds {
   /** Spares the due events that are held. Call it last, because sparing one event keeps its entity from expiring whole. */
   async spare(step: ExpiryStep, rule: CheckedRule): Promise<void> {
     if (step.isDeadline) return
+    const source = { session: this.#session, state: this.#state }
+    if (rule.behindSnapshot !== undefined)
+      await spareBehindProvisional(source, step, rule.behindSnapshot)
     // Nothing is spared until all have been asked, so that each of several holds on an event is reported.
     const ofConsumers = await this.#ofConsumers(step)
     const needs = (await this.needs.list()).filter(

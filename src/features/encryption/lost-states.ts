@@ -7,6 +7,7 @@ import { readHead } from '../../log/read/single-events.js'
 import { DELETE_SNAPSHOTS } from '../../log/state/calls.js'
 import { ruleRecords } from '../../log/state/rule-records.js'
 import {
+  isDisplaced,
   listSavedStates,
   loadCopy,
   type SavedHead,
@@ -95,7 +96,7 @@ async function* snapshotsWith(
   await state.settled()
   for await (const page of listSavedStates(state, STATES_OF_ENTITIES)) {
     for (const { name, value, head, entity } of page) {
-      if (!value || !head || !entity || !isEncryptedSnapshot(name)) continue
+      if (!value || !head || !entity || !isEncryptedSnapshot(name) || isDisplaced(name)) continue
       const copy = await loadCopy(state, name as StateKey, value)
       const { subjects = [] } = (copy && partsOfEncrypted(copy.state)) ?? {}
       const others = subjects.filter((subject) => !erased.has(subject))

@@ -107,7 +107,7 @@ export type ProjectionRequest =
   /** Advance to the current deletion epoch, before a compaction purges the events that are needed to check that. */
   | { readonly to: 'renew' }
   /** Apply all events up to a position. With `keep`, also save the state. */
-  | { readonly to: 'reach' | 'keep'; readonly position: number }
+  | { readonly to: 'reach' | 'keep'; readonly position: number; readonly isDeadline: boolean }
   /** Like `reach`, before a node applies another node's rule. A projection that is still starting repeats its start. */
   | { readonly to: 'pass'; readonly position: number }
 

@@ -10,16 +10,20 @@ const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn,
 /** How deep the fast scan goes. It does not track visited objects, so a cycle would never end without this limit. */
 const MAX_FAST_DEPTH = 100
 
+const HAS_CONSTANT =
+  'it has a frozen object, whose copy would not be === to it: keep a string or an unfrozen object instead'
+
 /**
  * Serialises a state. Throws what `structuredClone()` would throw, or an error naming a part that would not survive.
- * Calls `onConstant` if it has a frozen object inside an unfrozen one, which will lose its identity.
+ * That includes a frozen object inside an unfrozen one, unless `allowsConstants` is set. It may be a constant of the
+ * program, and its copy would not be `===` to that.
  */
-export function serialiseState(state: unknown, onConstant?: () => void): Buffer {
+export function serialiseState(state: unknown, allowsConstants = false): Buffer {
   const bytes = serialize(state)
   // Each object takes more than one byte, so a scan that visits more objects than there are bytes is revisiting some.
   const { flaw, hasConstant } = scanOf(state, bytes.length)
   if (flaw !== undefined) throw new Error(`${flaw}, which a copy would change`)
-  if (hasConstant) onConstant?.()
+  if (hasConstant && !allowsConstants) throw new Error(HAS_CONSTANT)
   return bytes
 }
 
@@ -90,7 +94,7 @@ function flawIn(
     : describeInstance(value)
 }
 
-/** An event's array of tags is frozen, but it is not a constant of the program, so it needs no warning. */
+/** An event's array of tags is frozen, but it is not a constant of the program. */
 const mayBeTags = (value: object): boolean =>
   Array.isArray(value) && value.every((item) => typeof item === 'string')
 

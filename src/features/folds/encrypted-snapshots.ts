@@ -8,7 +8,13 @@ import { isOutdatedDecision } from '../../base/errors.js'
 import { invariant } from '../../base/invariant.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import { entityOfState, type SavedHead, type StateKey } from '../../log/state/saved-states.js'
+import {
+  entityOfState,
+  isDisplaced,
+  isProvisional,
+  type SavedHead,
+  type StateKey,
+} from '../../log/state/saved-states.js'
 import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
 import type { NativeNeededEvents } from '../../native/binding.js'
 import { fallbackOf, type SnapshotSource, validHead } from '../snapshots/encrypted.js'
@@ -60,7 +66,7 @@ export class EncryptedSnapshots {
    * Returns the events needed to rebuild a snapshot, or undefined if it is outdated or can no longer be rebuilt anyway.
    */
   async #neededEvents(key: StateKey): Promise<NeededEvents | undefined> {
-    const head = await validHead(this.#context, key)
+    const head = isDisplaced(key) ? undefined : await validHead(this.#context, key)
     if (head === undefined) return undefined
     const entity = entityOfState(key) as string
     const { plain, missing } = await fallbackOf(this.#context, entity, head)
@@ -138,5 +144,7 @@ function report(step: ExpiryStep, fold: string): void {
 function isUsableAsFallback(plain: SavedHead, { revision, facts, savedAt }: SavedHead): boolean {
   const hasFact = (fact: string): boolean => plain.facts?.includes(fact) === true
   const hasFacts = plain.facts === undefined || facts?.every(hasFact) === true
-  return plain.revision >= revision && (hasFacts || plain.savedAt >= savedAt)
+  return (
+    !isProvisional(plain) && plain.revision >= revision && (hasFacts || plain.savedAt >= savedAt)
+  )
 }

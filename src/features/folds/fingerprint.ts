@@ -1,102 +1,136 @@
-// Detects a saved state that was made by a different fold with the same name. A fingerprint records the shape of the
-// initial state, and the source text of the fold's functions. The text depends on the compiler, so it is compared only
-// within one process. Folds with the same text are left to shared-names.ts.
+// Describes the code that computes a state. A fingerprint is saved with each state, and trust.ts compares it with that of
+// the running fold. The source text shows only some changes, because a function's helpers and captured values are
+// not part of it.
 
+import { hash } from 'node:crypto'
 import { kindOf } from '../../base/contents.js'
 import { perProcess, randomUUID } from '../../base/platform.js'
+import type { Session } from '../../log/read/session.js'
 import type { FoldFingerprint, SavedHead } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
+import { isPlain } from './copying.js'
 
+/** The revision under which a fold without one saves its states, and finds corrections. */
 export const DEFAULT_REVISION = 1
 
-export interface Fingerprint extends FoldFingerprint {
-  /** The serial number of the fold object within this process. */
-  readonly object: number
-}
+export type Fingerprint = FoldFingerprint & { readonly source: string; readonly maker: string }
 
-/**
- * Tracks the fold objects with one name and revision in this process: the serial number of the first, and whether there
- * have been others.
- */
+/** The first fold with some name and revision in this process, and whether there have been others. */
 export interface NameInUse {
-  readonly first: number
+  readonly first: string
   hasOthers: boolean
 }
 
+interface KnownFold extends Pick<Fold<unknown>, 'initial' | 'revision' | 'upgrade'> {
+  readonly apply: unknown
+  readonly fingerprint: Fingerprint
+}
+
+/** The members of a fold that the store knows. Its functions may read any other through `this`. */
+const OPTIONS = new Set<PropertyKey>([
+  'initial',
+  'apply',
+  'facts',
+  'name',
+  'revision',
+  'upgrade',
+  'snapshotEvery',
+  'decrypt',
+] satisfies (keyof Fold<unknown>)[])
+/** The cache of digests is cleared at this size. If a program generates more names, the rest are not tracked. */
+const MAX_TRACKED = 1000
+
 /** Identifies this process, or this worker thread. */
 const instance = perProcess(() => ({ id: randomUUID(), objects: 0 }))
-/** How many distinct function texts are tracked. If a program generates more, the rest share one number. */
-const MAX_TEXTS = 1000
-const texts = perProcess(() => new Map<string, number>())
-/** If a program generates more names, the rest are not tracked. */
-const MAX_NAMES = 1000
+const serials = perProcess(() => new WeakMap<object, number>())
 const names = perProcess(() => new Map<string, NameInUse>())
 /** Most folds are created once and reused, so their fingerprints are cached. */
-const fingerprints = perProcess(() => new WeakMap<object, Fingerprint>())
+const known = perProcess(() => new WeakMap<object, KnownFold>())
+/** Stores with different conversions may share a fold, so each conversion has a cache of its own. */
+const knownByUpcast = perProcess(() => new WeakMap<object, WeakMap<object, KnownFold>>())
+const digests = new Map<string, string>()
 
 export function fingerprintOf<S, E extends EventType>(
   fold: Fold<S, E>,
-  hasUpcast: boolean,
+  { upcast }: Pick<Session, 'upcast'>,
 ): Fingerprint {
-  let fingerprint = fingerprints.get(fold)
-  if (fingerprint?.hasUpcast === hasUpcast) return fingerprint
-  const text = `${fold.initial}\n${fold.apply}`
-  const number = texts.get(text) ?? texts.size
-  if (number < MAX_TEXTS) texts.set(text, number)
-  const object = fingerprint?.object ?? addObject(fold)
-  fingerprint = {
+  const { initial, apply, revision, upgrade } = fold
+  const cache = upcast === undefined ? known : cacheOf(upcast)
+  const last = cache.get(fold)
+  const isSame = last?.apply === apply && last.initial === initial && last.upgrade === upgrade
+  if (isSame && last.revision === revision) return last.fingerprint
+  // `{ ...fold }` is the same fold, unless it has other members, which its functions may read through `this`.
+  const isBare =
+    isPlain(Object.getPrototypeOf(fold)) && Reflect.ownKeys(fold).every((key) => OPTIONS.has(key))
+  const parts = [isBare ? undefined : fold, initial, apply, upgrade, upcast]
+  const fingerprint: Fingerprint = {
     shape: shapeOf(fold.initial()),
-    hasUpcast,
-    functions: `${instance.id}/${number}`,
-    object,
+    hasUpcast: upcast !== undefined,
+    source: digestOf(
+      `${initial}\n${apply}\n${upgrade}\n${upcast}\n${isBare ? '' : otherSourceOf(fold)}`,
+    ),
+    maker: `${instance.id}/${parts.map(serialOf).join('/')}`,
+    ...(revision === undefined && { isProvisional: true }),
     ...(fold.decrypt === false && { decrypt: false }),
   }
-  fingerprints.set(fold, fingerprint)
+  cache.set(fold, { initial, apply, revision, upgrade, fingerprint })
+  noteName(fold, fingerprint.maker)
   return fingerprint
+}
+
+function cacheOf(upcast: object): WeakMap<object, KnownFold> {
+  if (!knownByUpcast.has(upcast)) knownByUpcast.set(upcast, new WeakMap())
+  return knownByUpcast.get(upcast) as WeakMap<object, KnownFold>
+}
+
+function serialOf(object: object | undefined): number {
+  if (object === undefined) return 0
+  const serial = serials.get(object) ?? ++instance.objects
+  serials.set(object, serial)
+  return serial
+}
+
+/** Returns the text of a fold's own helper methods, and of its classes. */
+function otherSourceOf(fold: object): string {
+  const functions = Object.entries(fold)
+    .filter(([key, value]) => !OPTIONS.has(key) && typeof value === 'function')
+    .map(([, value]): unknown => value)
+  for (let at = Object.getPrototypeOf(fold); at && !isPlain(at); at = Object.getPrototypeOf(at))
+    functions.push(at.constructor)
+  return functions.join('\n')
+}
+
+function digestOf(text: string): string {
+  if (digests.size === MAX_TRACKED) digests.clear()
+  const digest = digests.get(text) ?? hash('sha256', text, 'base64url').slice(0, 16)
+  digests.set(text, digest)
+  return digest
 }
 
 type Named = Pick<Fold<unknown>, 'name' | 'revision'>
 
-const keyOf = ({ name, revision = DEFAULT_REVISION }: Named): string => `${revision} ${name}`
+const keyOf = ({ name, revision }: Named): string => `${revision} ${name}`
 
 export const nameInUse = (fold: Named): NameInUse | undefined => names.get(keyOf(fold))
 
-/** Assigns a serial number to a new fold object, and records that it uses its name. */
-function addObject(fold: Named): number {
-  const object = instance.objects++
-  if (fold.name === undefined) return object
+function noteName(fold: Named, maker: string): void {
+  if (fold.name === undefined || fold.revision === undefined) return
   const name = nameInUse(fold)
-  if (name !== undefined) name.hasOthers = true
-  else if (names.size < MAX_NAMES) names.set(keyOf(fold), { first: object, hasOthers: false })
-  return object
+  if (name !== undefined) name.hasOthers ||= name.first !== maker
+  else if (names.size < MAX_TRACKED) names.set(keyOf(fold), { first: maker, hasOthers: false })
 }
 
-/** Whether a saved state was made in this process, by the fold object that has this fingerprint. */
-export const isSameObject = (saved: SavedHead['madeBy'], own: Fingerprint): boolean =>
-  typeof saved === 'object' &&
-  saved.functions === own.functions &&
-  (saved as Partial<Fingerprint>).object === own.object
-
-export const OTHER_FUNCTIONS = 'a fold with other functions has saved it under the same name'
-export const OTHER_RESULT =
-  'a state that was saved under this name differs from what the fold computes from the same events'
-
-/**
- * Returns a reason to suspect that a saved state differs from what this fold would compute, or undefined if there is
- * none.
- */
-export function mismatchOf(saved: SavedHead['madeBy'], own: FoldFingerprint): string | undefined {
-  if (saved === undefined || saved === 'program' || saved === own) return undefined
-  if (saved.functions !== own.functions && saved.functions.startsWith(instance.id)) {
-    return OTHER_FUNCTIONS
-  }
+/** Returns the evidence that other code has made a state, apart from the differences that a compiler can cause. */
+export function differenceOf(saved: SavedHead['madeBy'], own: Fingerprint): string | undefined {
+  if (typeof saved !== 'object') return undefined
   if (saved.shape !== own.shape)
     return 'initial() returned a state with other members when it was saved'
   if (saved.decrypt === false && own.decrypt !== false) return 'it was made with decrypt: false'
-  if (saved.hasUpcast !== own.hasUpcast) {
+  if (saved.hasUpcast !== own.hasUpcast)
     return `it was made ${saved.hasUpcast ? 'with' : 'without'} the option upcast of the store`
-  }
-  return undefined
+  if (saved.source === undefined || saved.source === own.source) return undefined
+  const isComparable = own.isProvisional || saved.maker?.startsWith(instance.id)
+  return isComparable ? 'a fold with other functions has saved it under the same name' : undefined
 }
 
 /** Describes a state by the names and types of its members. */

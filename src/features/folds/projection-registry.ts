@@ -16,7 +16,13 @@ import type { Needs } from '../../log/needs.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { Session } from '../../log/read/session.js'
 import { readEvent, readVersion } from '../../log/read/single-events.js'
-import { hashedKeyOf, isPartOf, keyOfPart, type StateKey } from '../../log/state/saved-states.js'
+import {
+  hashedKeyOf,
+  isPartOf,
+  isProvisional,
+  keyOfPart,
+  type StateKey,
+} from '../../log/state/saved-states.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import { validHead } from '../snapshots/encrypted.js'
 import { type FilterTerms, widenFilters } from '../snapshots/filter-terms.js'
@@ -310,6 +316,7 @@ export class ProjectionRegistry {
       const outcome = await projection.ask({
         to: isRecorded ? 'reach' : 'keep',
         position: lacking.position,
+        isDeadline: step.isDeadline,
       })
       if (outcome.kind !== 'done') await spare(step, filters, hasBegun ? projection.position : -1)
     }
@@ -317,14 +324,14 @@ export class ProjectionRegistry {
     const lackingIn = async (key: StateKey) => {
       const projection = records.get(key)?.projection
       if (projection === undefined) return undefined
-      const after = await this.#savedUpTo(key, projection)
+      const after = await this.#savedUpTo(step, key, projection)
       const event = await newestDue(step, projection.filters, { after })
       return event && { filters: projection.filters, after, position: event.position }
     }
     for (const key of [...records.keys()]) {
       const lacking = await lackingIn(key)
       if (lacking !== undefined)
-        outcomes.set(key, await this.#catchUpAndSave(key, lacking.position))
+        outcomes.set(key, await this.#catchUpAndSave(step, key, lacking.position))
     }
     // Every record is checked again, because a deletion may have outdated one projection's state while the rule was
     // waiting for another projection.
@@ -350,27 +357,40 @@ export class ProjectionRegistry {
     const isCurrent = async () => {
       const projection = (await this.records.all()).get(key)?.projection
       if (projection === undefined || (!wasRunning && this.#isRunning(key))) return false
-      return (await this.#savedUpTo(key, projection)) < position
+      return (await this.#savedUpTo(step, key, projection)) < position
     }
     step.report({ name, reason, isCurrent })
   }
 
   /** Returns the position up to which a rule can rely on a projection's saved state. */
-  async #savedUpTo(key: StateKey, { position, hidden }: ProjectionRecord): Promise<number> {
+  async #savedUpTo(
+    { isDeadline }: ExpiryStep,
+    key: StateKey,
+    { position, hidden }: ProjectionRecord,
+  ): Promise<number> {
+    if (position < 0) return position
+    const head = await validHead({ session: this.#session, state: this.#state }, key).catch(
+      (error: unknown) => {
+        if (hidden === undefined) throw error
+      },
+    )
+    if (head && isProvisional(head) && !isDeadline) return -1
     // A state that includes expired events cannot be rebuilt even if it is outdated, so sparing its remaining events
     // would not help.
-    if (position < 0 || hidden !== undefined) return position
-    const head = await validHead({ session: this.#session, state: this.#state }, key)
-    return Math.min(position, head?.version ?? -1)
+    return hidden === undefined ? Math.min(position, head?.version ?? -1) : position
   }
 
   /** Asks each running instance of a projection in turn to catch up to a position and save, until one succeeds. */
-  async #catchUpAndSave(key: StateKey, position: number): Promise<RequestOutcome> {
+  async #catchUpAndSave(
+    { isDeadline }: ExpiryStep,
+    key: StateKey,
+    position: number,
+  ): Promise<RequestOutcome> {
     const error = this.#errors.get(key)
     let outcome = error === undefined ? undefined : failed(error)
     const running = [...this.#running].filter((projection) => projection.key === key)
     for (const projection of running) {
-      outcome = await projection.ask({ to: 'keep', position })
+      outcome = await projection.ask({ to: 'keep', position, isDeadline })
       if (outcome.kind === 'done') break
     }
     if (outcome !== undefined) return outcome

@@ -28,13 +28,13 @@ import {
 } from './calls.js'
 import { watchDeletions } from './deletion-watch.js'
 import { encryptState, hasErased } from './encrypted-states.js'
-import { fingerprintOf, OTHER_FUNCTIONS } from './fingerprint.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { assertSavable } from './invariants.js'
-import { copyState, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
+import { copyToSave, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
 import { loadState } from './load.js'
+import { ADD_REVISION } from './provisional-snapshots.js'
 import { DONE, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
-import { findSnapshots, newer, warnOfMismatch } from './snapshots.js'
+import { findSnapshots, newer } from './snapshots.js'
 import { DAY_MS } from './state-records.js'
 
 export const titleOf = ({ name }: Pick<Fold<unknown>, 'name'>): string =>
@@ -48,6 +48,7 @@ const COOLDOWN_FACTOR = 100
 const MAX_BYTES = 512 << 20
 const HAS_PLAINTEXT =
   'its state has decrypted payloads, and one erasure would destroy it: set decrypt: false on its fold'
+const HAS_NO_REVISION = `its fold has no revision, so the next release must be able to rebuild its state. ${ADD_REVISION}`
 const HAS_SKIPPED =
   'it has skipped events that cannot be decrypted: delete them, and start it again'
 
@@ -65,7 +66,6 @@ export interface ProjectionProgress<S> {
 export class ProjectionState<S, E extends EventType> implements OwnProjection {
   key: StateKey | undefined
   readonly fold: string
-  readonly functions: string
   /** Resolves to the saved state that the projection starts from, if there is one. */
   readonly begun: Promise<StateAtOffset<S> | undefined>
   #hasBegun = false
@@ -117,11 +117,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     this.#deletionEpoch = context.session.native.deletionEpoch
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
-    this.functions = fingerprintOf(fold, context.session.hasUpcast).functions
     this.#maySave = context.maySaveState
-    const isOther = ({ key, functions }: OwnProjection): boolean =>
-      key !== undefined && key === this.key && functions !== this.functions
-    if ([...context.ownProjections].some(isOther)) warnOfMismatch(this.fold, OTHER_FUNCTIONS, false)
     context.ownProjections.add(this)
     watchDeletions(context)
     this.#register()
@@ -240,6 +236,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (this.key === undefined || request.to === 'reach') return DONE
     if (this.#input.skipped?.count) return failed(HAS_SKIPPED)
     if (this.#projection.current().keys !== undefined) return failed(HAS_PLAINTEXT)
+    // Events with a deadline expire in any case, and the state is then all that remains of them.
+    if (this.#fold.revision === undefined && !request.isDeadline) return failed(HAS_NO_REVISION)
     if (now() < this.#cooldownUntil || this.#isRebuilding) return TRY_LATER
     await this.#save(true)
     return DONE
@@ -397,7 +395,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     const startedAt = now()
     let copy: CopiedState
     try {
-      copy = copyState(this.#context, this.#fold, this.#input, snapshot, deletionEpoch)
+      copy = copyToSave(this.#context, this.#fold, this.#input, snapshot, deletionEpoch)
       if (keys !== undefined) copy = encryptState(key, copy, keys)
       if (copy.state.length > MAX_BYTES) throw new Error('one is larger than 512 MiB')
       invariant(this.#hasBegun, 'a projection saves its state only after it has finished starting')

@@ -13,6 +13,7 @@ import {
 } from '../../log/state/saved-states.js'
 import type { KeepExisting, ValueSetter } from '../../log/state/state-log.js'
 import type { Call } from '../../log/writer.js'
+import { keepDisplaced, keepDisplacedProjection } from '../snapshots/displacing.js'
 import { isEncryptedSnapshot } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { isKept, keepsStored } from '../snapshots/replacing.js'
@@ -23,9 +24,10 @@ import type { FoldContext } from './context.js'
 /** Saves a state that `load()` or `execute()` computed, unless it is outdated or the stored state is better. */
 export async function saveState(
   context: FoldContext,
-  { key, fold, bytes, dependsOn, openedAt }: EncodedState,
+  state: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
+  const { key, bytes, dependsOn, openedAt } = state
   const head = decodeHead(bytes)
   if (head === undefined) return
   // The state may arrive after a compaction, and must not bring deleted data back into the files.
@@ -41,9 +43,24 @@ export async function saveState(
   const keeps: KeepExisting = async (present, read) =>
     (await isNeededElsewhere(context, key, present, bytes)) || isBetter(present, read)
   // A node may learn of a deletion only while this write waits for the journal.
-  const unless: KeepExisting = context.state.isReplicated
-    ? async (present, read) => (await isLate()) || keeps(present, read)
-    : keeps
+  let replaced: Uint8Array | undefined
+  const unless: KeepExisting = async (present, read) => {
+    const isDropped =
+      (context.state.isReplicated && (await isLate())) || (await keeps(present, read))
+    replaced = isDropped ? undefined : present
+    return isDropped
+  }
+  await saveUnless(context, state, head, unless)
+  // Only time is lost if this fails.
+  await keepDisplaced(context, key, replaced, head, dependsOn).catch(() => {})
+}
+
+async function saveUnless(
+  context: FoldContext,
+  { key, fold, bytes, dependsOn }: EncodedState,
+  head: SavedHead,
+  unless: KeepExisting,
+): Promise<void> {
   if (isEncryptedSnapshot(key)) {
     return context.projections.encryptedSnapshots.save(key, head, unless, (state, condition) =>
       saveEncoded({ state, path: context.path }, key, bytes, dependsOn, condition),
@@ -116,14 +133,16 @@ async function saveUnlessAhead(
   // Another instance of the same projection may have saved a later state.
   const projection = (await projections.records.all()).get(key)?.projection
   if (projection !== undefined && projection.position > position) return
+  await context.state.settled()
+  const saved = await context.state.get('snapshot', key).catch(() => undefined)
   if (hasOthers) {
-    await context.state.settled()
-    const saved = await context.state.get('snapshot', key).catch(() => undefined)
     // If the recorded position is behind the saved state, a projection has started without using that state, as after a
     // rollback.
     const hasStartedAfter = ({ version }: SavedHead) => (projection?.position ?? version) < version
     if (await isKept(context, saved, keepsStored(context, key, copy.head, hasStartedAfter))) return
   }
+  // Only time is lost if this fails.
+  await keepDisplacedProjection(context, state, key, saved, copy.head).catch(() => {})
   const before = projection === undefined ? await projections.records.parts(key) : projection.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
   context.recentStates.delete(key)

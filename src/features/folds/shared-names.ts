@@ -1,6 +1,6 @@
-// Detects different folds that have the same name and source text, such as closures of one function or instances of one
-// class. A second object with the same name proves nothing, because an inline fold is a new object in every call. The
-// proof is a saved state that differs from a replay of its events.
+// Detects different folds that have the same name, revision and source text, such as closures of one function or
+// instances of one class. A second object with the same name proves nothing, because an inline fold is a new object in
+// every call. The proof is a saved state that differs from a replay of its events.
 import { isDeepStrictEqual } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -15,15 +15,14 @@ import type { EventType, Fold } from '../../types/index.js'
 import { lossAmong, newestExpired } from '../snapshots/expired.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { hasErased } from './encrypted-states.js'
-import { fingerprintOf, isSameObject, type NameInUse, nameInUse } from './fingerprint.js'
-import { applyRead } from './fold.js'
-import { initialOf } from './initial.js'
+import { fingerprintOf, type NameInUse, nameInUse } from './fingerprint.js'
+import { applyRead, initialOf } from './fold.js'
 import type { FoldInput } from './input.js'
 
 /** No more replays are tried after this many were inconclusive. */
 const MAX_ATTEMPTS = 10
 
-type Saved = Pick<SavedState, 'state' | 'version' | 'deletionEpoch' | 'madeBy'> &
+export type ComparedState = Pick<SavedState, 'state' | 'version' | 'deletionEpoch' | 'madeBy'> &
   Partial<Pick<RecentState, 'keys'>>
 
 interface Comparison {
@@ -39,25 +38,25 @@ const comparisons = perProcess(() => new WeakMap<NameInUse, readonly [Comparison
 const ambiguousNames = perProcess(() => new WeakSet<NameInUse>())
 
 /**
- * Whether a saved state must not be used, because different folds share its name and another fold object made it. This
+ * Whether a state that another fold object has made must not be used, because different folds share its name. This
  * may replay the state's events to find out.
  */
 export async function mayBeOfOtherFold<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  saved: Saved,
+  saved: ComparedState,
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
-  const fingerprint = fingerprintOf(fold, context.session.hasUpcast)
+  const fingerprint = fingerprintOf(fold, context.session)
   const name = nameInUse(fold)
-  if (!name?.hasOthers || isSameObject(saved.madeBy, fingerprint)) return false
+  if (!name?.hasOthers) return false
   const both = comparisons.get(name) ?? [
     { attemptsLeft: MAX_ATTEMPTS },
     { attemptsLeft: MAX_ATTEMPTS },
   ]
   comparisons.set(name, both)
-  const comparison = both[name.first === fingerprint.object ? 0 : 1]
+  const comparison = both[name.first === fingerprint.maker ? 0 : 1]
   if (!comparison.running && comparison.attemptsLeft > 0 && !ambiguousNames.has(name)) {
     comparison.attemptsLeft--
     const conclude = (isEqual: boolean | undefined): void => {
@@ -82,7 +81,7 @@ async function equalsReplay<S, E extends EventType>(
   context: StoreContext,
   fold: Fold<S, E>,
   input: FoldInput<E>,
-  { state, version, deletionEpoch = 0, keys }: Saved,
+  { state, version, deletionEpoch = 0, keys }: ComparedState,
 ): Promise<boolean | undefined> {
   const { session } = context
   const { entity, filters, facts, hasPlaintext } = input

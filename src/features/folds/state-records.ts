@@ -11,8 +11,10 @@ import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
   canonicalKey,
   decodeHead,
+  displacedKeyOf,
   encryptedKeyOf,
   hashedKeyOf,
+  isDisplaced,
   isEncryptedKey,
   listSavedStates,
   type Parts,
@@ -266,11 +268,14 @@ export class StateRecords {
       this.#state.set('snapshot', key, undefined, -1),
       removeParts(this.#state, key, parts),
       this.#state.set('model', key, undefined, -1),
-      this.#removeEncrypted(encryptedKeyOf(key)),
+      ...[encryptedKeyOf(key), displacedKeyOf(key), displacedKeyOf(encryptedKeyOf(key))].map(
+        (one) => this.#removeUnrecorded(one),
+      ),
     ])
   }
 
-  async #removeEncrypted(key: StateKey): Promise<void> {
+  /** Removes a state that has no record of its own. */
+  async #removeUnrecorded(key: StateKey): Promise<void> {
     const saved = await this.#state.get('snapshot', key).catch(() => undefined)
     if (saved === undefined) return
     await this.#state.set('snapshot', key, undefined, -1)
@@ -279,7 +284,7 @@ export class StateRecords {
 
   /** Returns the parts that a saved state was split into. */
   async parts(key: StateKey): Promise<Parts | undefined> {
-    if (isEncryptedKey(key)) return partsOf(this.#state, key)
+    if (isEncryptedKey(key) || isDisplaced(key)) return partsOf(this.#state, key)
     return (await this.all()).get(key)?.projection?.parts
   }
 
@@ -327,7 +332,8 @@ export class StateRecords {
     for await (const page of listSavedStates(this.#state, STATES_OF_QUERIES)) {
       for (const { name, head } of page) {
         const key = name as StateKey
-        if (head !== undefined && !isEncryptedKey(key)) made.push([key, await this.#recordOf(head)])
+        if (head !== undefined && !isEncryptedKey(key) && !isDisplaced(key))
+          made.push([key, await this.#recordOf(head)])
       }
     }
     const saved = made.map(([key, record]) =>

@@ -6,6 +6,7 @@ import type { StoreContext } from '../../log/context.js'
 import {
   decodeHead,
   entityOfState,
+  isDisplaced,
   isEncryptedKey,
   keyOfEntity,
   type SavedHead,
@@ -19,15 +20,23 @@ export type SnapshotSource = Pick<StoreContext, 'session' | 'state' | 'isLimited
 export const isEncryptedSnapshot = (name: string): boolean =>
   entityOfState(name) !== undefined && isEncryptedKey(name as StateKey)
 
-/** Returns the head of a saved state, or undefined if there is none or a deletion has outdated it. */
-export async function validHead(
-  { session, state }: SnapshotSource,
+/** Returns the head of a saved state, or undefined if there is none. */
+export async function savedHead(
+  { state }: SnapshotSource,
   key: StateKey,
 ): Promise<SavedHead | undefined> {
   let bytes = state.snapshotNow(key)
   if (bytes === null) bytes = await state.get('snapshot', key)
-  const head = bytes && decodeHead(bytes)
-  return head && !(await isOutdated(session, head, entityOfState(key))) ? head : undefined
+  return bytes && decodeHead(bytes)
+}
+
+/** Like `savedHead()`, but returns undefined too if a deletion has outdated the state. */
+export async function validHead(
+  context: SnapshotSource,
+  key: StateKey,
+): Promise<SavedHead | undefined> {
+  const head = await savedHead(context, key)
+  return head && !(await isOutdated(context.session, head, entityOfState(key))) ? head : undefined
 }
 
 /** What a fold can rebuild its state from without its encrypted snapshot. */
@@ -57,6 +66,7 @@ export async function newestHeldAlone(
 ): Promise<number> {
   const entity = entityOfState(name) as string
   let needed = -1
+  if (isDisplaced(name)) return needed
   if (isEncryptedSnapshot(name)) needed = (await fallbackOf(context, entity, head)).missing
   else if (name === keyOfEntity(entity, head.name))
     needed = await newestNeeded(context, entity, head)

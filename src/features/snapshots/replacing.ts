@@ -1,9 +1,15 @@
 // Decides whether a new saved state replaces the stored one. Folds, projections and programs save in any order, from
 // any process, and with any revision, and every such save goes through this check.
-import { warn } from '../../base/warnings.js'
+import { coded, invalidArgument } from '../../base/errors.js'
 import { readVersion } from '../../log/read/single-events.js'
 import { CORRECTION, decodeCorrection } from '../../log/state/corrections.js'
-import { decodeHead, entityOfState, type SavedHead } from '../../log/state/saved-states.js'
+import {
+  decodeHead,
+  encryptedKeyOf,
+  entityOfState,
+  type SavedHead,
+  type StateKey,
+} from '../../log/state/saved-states.js'
 import type { KeepExisting } from '../../log/state/state-log.js'
 import { newestHeldAlone, type SnapshotSource } from './encrypted.js'
 import { newestExpired } from './expired.js'
@@ -12,7 +18,7 @@ import { isOutdated } from './outdated.js'
 /**
  * Returns a function that says whether to keep the stored state and drop `next`. `hasStartedAfter` says whether the
  * saving program was started after the stored state was saved, which distinguishes a rollback from a rolling
- * deployment.
+ * deployment. It rejects if `next` is a correction that a fold's later snapshot would leave without effect.
  */
 export function keepsStored(
   context: SnapshotSource,
@@ -51,16 +57,39 @@ export function keepsStored(
     const isBetter =
       mayLackCorrection || (await hasMoreEvents(stored)) || (await isNeededRevision(stored))
     if (!isBetter || (await isOutdated(session, stored, entity))) return false
-    if (next.madeBy === 'program' && typeof stored.madeBy === 'object') warnOfIgnored(next)
+    if (next.madeBy === 'program' && typeof stored.madeBy === 'object')
+      throw tooLate(key, next, stored)
     return true
   }
 }
 
-function warnOfIgnored({ name, version }: SavedHead): void {
-  warn(
-    'TETRALOG_SNAPSHOT_IGNORED',
-    `The fold '${name}' ignores the snapshot that was saved at version ${version}, because it has a later one. To correct its state, save a snapshot at the entity's current version.`,
-  )
+function tooLate(key: string, { name, version }: SavedHead, stored: SavedHead): Error {
+  const entity = entityOfState(key) as string
+  const message = `The snapshot was not saved, because the fold '${name}' has a later one, and would ignore it. Save it at the entity's current version, as in const { version } = await store.load(fold, entity).`
+  const versions = { expected: version, actual: stored.version }
+  return coded('ERR_WRONG_EXPECTED_VERSION', message, { entity, ...versions, index: undefined })
+}
+
+/** Returns a condition for the writes of a correction, which rejects if its fold would not use it. */
+export function refusingIneffective(
+  context: SnapshotSource,
+  key: StateKey,
+  next: SavedHead,
+  hasRevision: boolean,
+): KeepExisting {
+  return async (_, read) => {
+    for (const name of [key, encryptedKeyOf(key)]) {
+      const bytes = await read(name)
+      const stored = bytes && decodeHead(bytes)
+      if (typeof stored?.madeBy !== 'object') continue
+      if (!hasRevision && stored.revision !== next.revision) {
+        const problem = `is left out, so the fold '${next.name}' would ignore the snapshot: add revision: ${stored.revision}`
+        throw invalidArgument('snapshot.revision', problem)
+      }
+      await keepsStored(context, name, next)(bytes, read)
+    }
+    return false
+  }
 }
 
 /** Applies the result of `keepsStored()` to the stored value. The caller must hold a lock against other saves. */

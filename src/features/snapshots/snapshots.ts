@@ -29,6 +29,7 @@ import {
   decodeState,
   encodeState,
   entityOfState,
+  isDisplaced,
   keptName,
   keyOfEntity,
   listSavedStates,
@@ -40,14 +41,14 @@ import {
   statesOf,
   unreadableState,
 } from '../../log/state/saved-states.js'
-import type { StateEntry, StateLog } from '../../log/state/state-log.js'
+import type { KeepExisting, StateEntry, StateLog } from '../../log/state/state-log.js'
 import type { Effect } from '../../log/writer.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
 import { isEncryptedSnapshot, newestHeldAlone, type SnapshotSource } from './encrypted.js'
 import { expiryToken, newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 import { removalRecord } from './removals.js'
-import { keepsStored } from './replacing.js'
+import { keepsStored, refusingIneffective } from './replacing.js'
 import { leastSerialisedBytes } from './size.js'
 import { mayHoldExpired, warnOfLeftOut } from './unreadable.js'
 
@@ -70,7 +71,7 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         deletionEpoch: session.native.deletionEpoch,
         madeBy: 'program' as const,
       }
-      const bytes = encodeSnapshot(saved)
+      const [bytes, hasRevision] = [encodeSnapshot(saved), snapshot.revision !== undefined]
       const save = async (): Promise<void> => {
         const finding = positionOfVersion(session, of, saved.version)
         lookups = Promise.allSettled([lookups, finding]).then(() => {})
@@ -80,10 +81,19 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         const key = keyOfEntity(of, saved.name)
         // A writer in another process records the correction itself.
         const correction = context.writer.isOverRpc ? [] : correctionFor([key])
+        const refuse = refusingIneffective(context, key, saved, hasRevision)
+        const unless: KeepExisting = async (present, read) =>
+          (await refuse(present, read)) || keepsStored(context, key, saved)(present, read)
         await Promise.all([
-          saveEncoded(context, keptName(key, saved.version), bytes, position),
+          saveEncoded(
+            context,
+            keptName(key, saved.version),
+            bytes,
+            position,
+            saved.name === '' ? undefined : refuse,
+          ),
           // Folds read only this key, which holds the newest state.
-          log.set('snapshot', key, bytes, position, keepsStored(context, key, saved), correction),
+          log.set('snapshot', key, bytes, position, unless, correction),
         ])
       }
       return order.run(save, { batch: 'snapshots' })
@@ -178,6 +188,7 @@ async function* entries(
   const start = entity === undefined ? STATES_OF_ENTITIES : startOf(entity)
   for await (const page of listSavedStates(log, start)) {
     for (const { name: key, value, head } of page) {
+      if (isDisplaced(key)) continue
       if (value !== undefined) yield { name: key, value, head }
       else if (onLost !== undefined) onLost(key)
       else {
@@ -235,6 +246,14 @@ async function deleteUnlessNeeded(
     if (head.madeBy !== 'program') ofFolds.add(key)
     deleted.add(`${head.version} ${head.name}`)
     keys.push(key)
+  }
+  for await (const page of listSavedStates(log, statesOf(of))) {
+    for (const { name: key, head } of page) {
+      if (!isDisplaced(key) || (name !== undefined && head?.name !== name)) continue
+      if (version !== undefined && head?.version !== version) continue
+      ofFolds.add(key)
+      keys.push(key)
+    }
   }
   recentStates.clear()
   const removals = keys.map(

@@ -4,7 +4,6 @@ import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { syncResult } from '../../base/validate/options.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { RecordedEvent, Reducer } from '../../types/index.js'
 
 /** Applies items to a state, and returns the new state. */
@@ -29,17 +28,10 @@ const NOTE = /\n {4}while applying the event at position .*/
 function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): void {
   if (typeof event?.position !== 'number' || typeof event.entity !== 'string') return
   const note = `while applying the event at position ${event.position} (entity ${describe(event.entity)}, fact ${describe(event.fact)})`
-  if (isNativeError(error) && typeof error.stack === 'string') {
-    const stack = error.stack.replace(NOTE, '')
-    const frames = stack.includes('\n    at ') ? stack.indexOf('\n    at ') : stack.length
-    if (Reflect.set(error, 'stack', `${stack.slice(0, frames)}\n    ${note}${stack.slice(frames)}`))
-      return
-  }
-  if (!isFirstWarning('apply failed')) return
-  warn(
-    'TETRALOG_APPLY_FAILED',
-    `A function threw ${note}. This warning appears once: throw an Error, whose stack names the event.`,
-  )
+  if (!isNativeError(error) || typeof error.stack !== 'string') return
+  const stack = error.stack.replace(NOTE, '')
+  const frames = stack.includes('\n    at ') ? stack.indexOf('\n    at ') : stack.length
+  Reflect.set(error, 'stack', `${stack.slice(0, frames)}\n    ${note}${stack.slice(frames)}`)
 }
 
 /** Applies all items of a read to a state, and returns the final state. */

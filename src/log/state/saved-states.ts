@@ -44,17 +44,25 @@ export interface SavedHead {
   readonly parts?: Parts | undefined
 }
 
-/** The fingerprint that distinguishes a fold's state from that of another fold with its name. */
+/** Describes the code that has computed a state. */
 export interface FoldFingerprint {
   /** The members of the initial state, with their types. */
   readonly shape: string
   /** Whether the payloads went through `upcast`. */
   readonly hasUpcast: boolean
-  /** Identifies the fold's functions. It is meaningful only within one process. */
-  readonly functions: string
+  /** A digest of the source text of the fold and of `upcast`. Releases up to 0.4.0 did not record this. */
+  readonly source?: string
+  /** Identifies the process, and those very functions within it. Releases up to 0.4.0 did not record this. */
+  readonly maker?: string
+  /** Present if the fold has no revision. */
+  readonly isProvisional?: true
   /** Present if encrypted events appeared erased to the fold. */
   readonly decrypt?: false
 }
+
+/** Whether a fold without a revision has made a state. Only its maker trusts it, and retention never relies on it. */
+export const isProvisional = ({ madeBy }: Pick<SavedHead, 'madeBy'>): boolean =>
+  typeof madeBy === 'object' && madeBy.isProvisional === true
 
 /**
  * The values into which a large state is split. Two sets of names alternate, so a save never overwrites the current
@@ -95,6 +103,18 @@ export const isEncryptedKey = (key: StateKey): boolean => key.split('\0').length
 /** Returns the unencrypted counterpart of an encrypted key. Any other key is returned unchanged. */
 export const plainKeyOf = (key: StateKey): StateKey =>
   isEncryptedKey(key) ? (key.slice(0, -ENCRYPTED.length) as StateKey) : key
+
+/** Follows the fold's name in the key of a displaced state. */
+const DISPLACED = '\x01'
+
+/** The key of the state of another build that the state under `key` has replaced: see snapshots/displacing.ts. */
+export function displacedKeyOf(key: StateKey): StateKey {
+  const fields = key.split('\0')
+  return fields.with(2, fields[2] + DISPLACED).join('\0') as StateKey
+}
+
+export const isDisplaced = (name: string): boolean =>
+  name.split('\0')[2]?.endsWith(DISPLACED) === true
 
 /** Whether a name belongs to a fold's newest state, rather than to a kept version or a part. */
 export const isKeyOfNewest = (name: string): boolean => name.endsWith('\0')

@@ -35,7 +35,7 @@ export async function outcomeOf<S>(
 export function loadedOutcome<S>(
   request: CommandRequest<S>,
   { state, offset }: StateAtOffset<S>,
-  receipt: Receipt,
+  receipt: Receipt | undefined,
 ): CommandOutcome<S> {
   const clone = firstCopy(request, state)
   return { state: clone ? clone.state : state, offset, receipt }
@@ -47,7 +47,7 @@ function outcomeAfter<S>(
 ): CommandOutcome<S> | Promise<CommandOutcome<S>> {
   const { request, advance } = append
   const { context, fold, input } = request
-  const { own, isGuess } = append.basis
+  const { own, original, isGuess } = append.basis
   if (receipt.duplicate) return loadForDuplicate(request, receipt)
   if (isGuess) context.recentStates.noteUse(true)
   if (advance !== undefined) {
@@ -56,7 +56,7 @@ function outcomeAfter<S>(
       ? afterAdvance(append, advance, receipt, isSame)
       : isSame.then((is) => afterAdvance(append, advance, receipt, is))
   }
-  if (own?.take() === false) return loadAfter(request, receipt)
+  if (own?.take() === false || original?.hasChanged()) return loadAfter(request, receipt)
 
   const stored = append.storedEvents(receipt)
   const needed = stored && neededOf(input, stored)
@@ -144,13 +144,17 @@ async function loadForDuplicate<S>(
   return loadedOutcome(request, await loadState(context, fold, input, {}, options.partial), receipt)
 }
 
-/** Loads the state after the append, or the current one if the earlier state can no longer be built. */
-async function loadAfter<S>(
+const loadAfter = <S>(request: CommandRequest<S>, receipt: Receipt): Promise<CommandOutcome<S>> =>
+  loadAsOf(request, receipt.lastPosition, receipt)
+
+/** Loads the state at a position. It loads the current one if that is unknown (-1), or if the earlier one can no longer be built. */
+export async function loadAsOf<S>(
   request: CommandRequest<S>,
-  receipt: Receipt,
+  asOf: number,
+  receipt: Receipt | undefined,
 ): Promise<CommandOutcome<S>> {
   const { context, fold, input, options } = request
-  const bounds = { asOf: receipt.lastPosition, isQuiet: true }
+  const bounds = asOf < 0 ? {} : { asOf }
   const loaded = await loadState(context, fold, input, bounds, false).catch((error: unknown) => {
     if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
     return loadState(context, fold, input, {}, options.partial)

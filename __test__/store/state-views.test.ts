@@ -1,0 +1,155 @@
+// Callers get a read-only view of a projection's state.
+import { deepStrictEqual } from 'node:assert'
+import { inspect } from 'node:util'
+import fc from 'fast-check'
+import { beforeEach, describe, expect, test } from 'vitest'
+import { copyState, type Fold, type Store } from '../../index.js'
+import { refusedArgument } from '../helpers/refusals.js'
+import { cases } from '../helpers/seeded.js'
+import { eventsOf, memoryStore } from '../helpers/stores.js'
+
+let store: Store
+beforeEach(async () => {
+  store = await memoryStore()
+})
+
+/** The cast lets a test do what the types refuse. */
+async function viewOf<S>(state: () => S): Promise<S> {
+  await using projection = store.project({ initial: state, apply() {} })
+  return (await projection.upTo()) as S
+}
+
+const shop = () => ({
+  scores: [10, 50, 30],
+  orders: new Map([['a', { lines: [{ pieces: 1 }] }]]),
+  members: new Set([{ name: 'Ada' }]),
+  frozen: Object.freeze({ inner: { n: 0 } }),
+  since: new Date(0),
+  bytes: new Uint8Array(1),
+})
+type Shop = ReturnType<typeof shop>
+
+test.each<[string, (state: Shop) => unknown]>([
+  ['sort()', ({ scores }) => scores.sort()],
+  ['splice()', ({ scores }) => scores.splice(0, 1)],
+  ['an assignment', (state) => Object.assign(state, { scores: [] })],
+  ['delete', (state) => Reflect.deleteProperty(state, 'scores')],
+  ['freezing', (state) => Object.freeze(state)],
+  ['Map.set()', ({ orders }) => orders.set('b', { lines: [] })],
+  ['Set.clear()', ({ members }) => members.clear()],
+  ['a change through get()', ({ orders }) => orders.get('a')?.lines.pop()],
+  ['a change through an iterator', ({ orders }) => [...orders][0]?.[1].lines.pop()],
+  ['a change through a callback', ({ members }) => members.forEach(Object.seal)],
+  ['a change through a spread', (state) => ({ ...state }).scores.pop()],
+  ['a change inside a frozen object', ({ frozen }) => frozen.inner.n++],
+])('%s is refused', async (_, change) => {
+  const view = await viewOf(shop)
+  expect(refusedArgument(() => change(view), 'state').message).toContain('copyState(state)')
+  deepStrictEqual(copyState(view), shop())
+})
+
+test('dates and bytes are copies', async () => {
+  const view = await viewOf(shop)
+  view.since.setTime(5)
+  view.bytes.fill(5)
+  expect([view.since, view.bytes]).toEqual([new Date(0), new Uint8Array(1)])
+})
+
+test('a copy can be changed and cloned, and keeps shared references', async () => {
+  const view = await viewOf(() => {
+    const state = shop()
+    return { state, again: state.orders }
+  })
+  const copy = structuredClone(copyState(view))
+  expect(copy.again).toBe(copy.state.orders)
+  copyState(view).again.get('a')?.lines.pop()
+  copyState([...view.again.values()])[0]?.lines.pop()
+  deepStrictEqual(copyState(view.state), shop())
+})
+
+test('a part has one view, and a constant needs none', async () => {
+  const PAID = Object.freeze({ label: 'paid' })
+  const view = await viewOf(() => ({ status: PAID, ...shop() }))
+  const [member] = view.members
+  expect(view.status).toBe(PAID)
+  expect(view.scores).toBe(view.scores)
+  expect(view.members.has(member as { name: string })).toBe(true)
+})
+
+test('an instance keeps its methods and private fields', async () => {
+  class Tally {
+    list = [1, 2]
+    readonly #factor = 10
+    get sum(): number {
+      return this.list.length * this.#factor
+    }
+    all(): number[] {
+      return this.list
+    }
+  }
+  const view = await viewOf(() => new Tally())
+  expect([view instanceof Tally, view.sum]).toEqual([true, 20])
+  refusedArgument(() => view.all().pop(), 'state')
+})
+
+test('any state reads, prints and copies like its view', async () => {
+  const kinds = { withMap: true, withSet: true, withDate: true, withTypedArray: true }
+  const check = async (value: unknown) => {
+    const [view, state] = [await viewOf(() => ({ value: structuredClone(value) })), { value }]
+    deepStrictEqual(inspect(copyState(view)), inspect(state))
+    expect([JSON.stringify(view), inspect(view)]).toEqual([JSON.stringify(state), inspect(state)])
+    expect(view).toEqual(state)
+  }
+  await fc.assert(fc.asyncProperty(fc.anything(kinds), check), cases(50))
+})
+
+test('a part of a view can be appended', async () => {
+  const { scores } = await viewOf(shop)
+  await store.append({ entity: 'report', fact: 'made', payload: { scores } })
+  expect((await store.latest('report'))?.payload).toEqual({ scores: [10, 50, 30] })
+})
+
+describe('a view that the program keeps', () => {
+  type Seen = { total: number; byEntity: Map<string, number[]> }
+  const seen: Fold<Seen> = {
+    name: 'seen',
+    initial: () => ({ total: 0, byEntity: new Map() }),
+    apply(state, { entity, version }) {
+      state.total++
+      if (!state.byEntity.has(entity)) state.byEntity.set(entity, [])
+      state.byEntity.get(entity)?.push(version)
+    },
+  }
+  beforeEach(() => store.append([...eventsOf('a', 3), ...eventsOf('b', 1)]).then(() => {}))
+
+  test('shows the saved state from which its projection starts', async () => {
+    const first = store.project(seen)
+    await first.upTo()
+    await first.close()
+    const projection = store.project(seen)
+    const { state } = projection
+    await projection.upTo(await store.append(eventsOf('c', 1)))
+    expect([state.total, [...state.byEntity.keys()]]).toEqual([5, ['a', 'b', 'c']])
+  })
+
+  test('follows rebuilds, and so do its parts', async () => {
+    const projection = store.project(seen)
+    const state = await projection.upTo()
+    const { byEntity } = state
+    const versions = byEntity.get('a')
+    for (const fact of ['f0', 'f1']) {
+      await store.delete({ fact })
+      await projection.upTo()
+    }
+    await projection.upTo(await store.append(eventsOf('a', 1)))
+    expect([state.total, byEntity.size, copyState(versions)]).toEqual([2, 1, [2, 3]])
+  })
+
+  test('stays as it is if apply returns a new state for each event', async () => {
+    const apply = ({ total }: { total: number }) => ({ total: total + 1 })
+    const projection = store.project({ initial: () => ({ total: 0 }), apply })
+    const former = await projection.upTo()
+    await store.delete('a')
+    expect([await projection.upTo(), former]).toEqual([{ total: 1 }, { total: 4 }])
+  })
+})
