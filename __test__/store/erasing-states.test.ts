@@ -137,9 +137,8 @@ test('the earlier filters of a consumer are erased', async () => {
 })
 
 test('her address is erased where it is the name of a member in a filter', async () => {
-  const payload = { members: { [SECRET]: true } }
-  await store.append({ ...HERS, payload })
-  await project({ payload })
+  await store.append({ ...HERS, payload: { members: { [SECRET]: true } } })
+  expect(await project({ payload: { members: { [SECRET.replace('.', '\\.')]: true } } })).toBe(1)
   expect(await erase()).toEqual([])
 })
 
