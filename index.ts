@@ -110,6 +110,7 @@ export type {
   JournalReason,
   JournalTrace,
   JsonMatch,
+  KeptFilter,
   KeyReason,
   Lease,
   Lineage,

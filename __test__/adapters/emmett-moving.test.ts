@@ -4,10 +4,8 @@ import { describe, expect, test, vi } from 'vitest'
 import { emmettStore, type ProcessOptions } from '../../src/emmett/index.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { RELEASES } from './emmett-releases.js'
-
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 
 type Message = { data: { n: number }; metadata: { checkpoint: bigint | string } }
 const added = (...numbers: number[]) => numbers.map((n) => ({ type: 'Added', data: { n } }))

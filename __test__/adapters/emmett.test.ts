@@ -406,7 +406,6 @@ test.each([
   [true, [2]],
   [false, [1, 2]],
 ])('a standby must say so too, and takes over with resume: %s', async (resume, expected) => {
-  allowWarnings('TETRALOG_CONSUMER_TWICE')
   const folder = temporaryFolder()
   const [one, other] = [
     await openStore(folder, { shared: true }),

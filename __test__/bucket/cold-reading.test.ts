@@ -16,7 +16,7 @@ import { coldFiles, fillSegments, offloading, SMALL } from '../helpers/compressi
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { heldFiles } from '../simulation/resources.mjs'
 import { FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
@@ -282,7 +282,6 @@ test('the events that a subscription has given stay whole after a compaction, an
   tags: 'slow',
   timeout: 120_000,
 }, async () => {
-  allowFilesLeft()
   const bucket = new WatchedBucket()
   const { folder, open } = await coldStore(bucket)
   const [store, reader] = [await open(), await open({ readOnly: true })]
@@ -383,7 +382,6 @@ test("a reader's events keep their names when their segment becomes cold and is 
   tags: 'slow',
   timeout: 60_000,
 }, async () => {
-  allowFilesLeft()
   const [folder, options] = [temporaryFolder(), coldIn(new FolderBucket())]
   const writer = await openStore(folder, options)
   await writer.append([

@@ -9,7 +9,7 @@ import { EVENT, nodeOf } from '../cluster/nodes.js'
 import { refusedArgument, rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
@@ -366,8 +366,7 @@ describe('without it, after the loss of the last writes', () => {
       async () => counting(await memoryStore(), database, options),
       'ERR_CHECKPOINT_DIVERGED',
     )
-    const rebuild = async () => (await counting(store, database, options)).upTo()
-    expect(await warningsOf('TETRALOG_PROJECTION_REBUILT', rebuild)).toHaveLength(1)
+    await (await counting(store, database, options)).upTo()
     expect(countsIn(database)).toEqual({ e: 1 })
   })
 })

@@ -225,7 +225,6 @@ test('erase(), rewrap() and rekey end them without being told', { tags: 'slow' }
 test('the filter of a deleted consumer is purged, if an earlier compaction had to keep it', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_FILTER_KEPT')
   const bucket = new FolderBucket()
   const store = await bucket.open()
   await store.append({ entity: 'ada', fact: 'f' })

@@ -9,7 +9,7 @@ import { copyOf, nodeOf } from '../cluster/nodes.js'
 import { COMPRESSING, compressedFiles, compression, SMALL } from '../helpers/compression.js'
 import { rejected } from '../helpers/refusals.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { appendOrders, contentsOf, FolderBucket } from './backups.js'
 import { failsAs, IN_MEMORY, moduleWith } from './buckets.js'
 
@@ -333,7 +333,6 @@ describe('a prefix has one writer', () => {
 })
 
 test('a pinned state log can be uploaded after a compaction has replaced it', async () => {
-  allowFilesLeft()
   const store = await openStore(temporaryFolder())
   for (const value of [1, 2, 3]) await store.meta.set('value', `${value}`.repeat(60_000))
   const pin = await embeddedContextOf(store).addon.pin()

@@ -34,11 +34,6 @@ export function allowWarnings(...codes: string[]): void {
   })
 }
 
-/** For a test that compacts beside a reader. Windows keeps the files that the reader uses, and `compact()` warns of them. */
-export function allowFilesLeft(): void {
-  if (process.platform === 'win32') allowWarnings('TETRALOG_FILES_LEFT')
-}
-
 /** Allows warnings with a code, and collects their messages while something runs. */
 export async function warningsOf(code: string, run: () => unknown): Promise<string[]> {
   const messages: string[] = []

@@ -5,9 +5,6 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { start } from '../helpers/child.js'
 import { startCommand, tetralog } from '../helpers/command.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowFilesLeft } from '../helpers/warnings.js'
-
-allowFilesLeft()
 
 const SERVICE = `
 const [data, kind] = process.argv.slice(1)

@@ -289,6 +289,3 @@ export async function expectToContinue(fixture: Fixture, open: Open): Promise<vo
   expect((await store.verify()).ok).toBe(true)
   await store.close()
 }
-
-/** What a store warns of because the workloads overlap: their rules name values of purged events. */
-export const WORKLOAD_WARNINGS = ['TETRALOG_FILTER_KEPT']

@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest'
 import { generateKey, type Store } from '../../index.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 import { PERSONAL } from './application.mjs'
 import { handledBy, loaded } from './continuing.js'
 import { featuresOf } from './features.mjs'
@@ -48,8 +47,10 @@ describe.each(releasesWith('encryption'))('an encrypted store of %s', (release) 
     const { store } = await opened()
     const state = has('declarations') ? 3 : 2
     expect(await loaded(store, 'people', 'ada')).toEqual({ state, applied: 0 })
-    const warnings = await warningsOf('TETRALOG_STILL_READABLE', () => store.erase('ada'))
-    expect(warnings).toEqual(has('encryptedErrors') ? [] : [expect.stringContaining("'printing'")])
+    const { reasons = [] } = await store.erase('ada')
+    expect(
+      reasons.filter(({ code }) => code === 'errorMessages').map(({ message }) => message),
+    ).toEqual(has('encryptedErrors') ? [] : [expect.stringContaining("'printing'")])
     expect(await loaded(store, 'people', 'ada')).toEqual({ state, applied: state })
     expect(await store.stream('ada').first()).toMatchObject({ erased: true })
     const parked = await store.consumers.parked('printing').toArray()

@@ -85,7 +85,6 @@ describe('of 0.1.0', () => {
 })
 
 test('an erasure finds the plaintext that 0.2.0 has appended after the declaration', async () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const erased = await withKeys(new Fixture('0.2.0', 'late-plaintext'), PERSONAL, (store) =>
     store.erase('ada'),
   )
@@ -94,7 +93,6 @@ test('an erasure finds the plaintext that 0.2.0 has appended after the declarati
 
 describe('of 0.3.0', () => {
   test('an erasure does not hide a saved state with expired plaintext', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const [fixture, personal] = [
       new Fixture('0.3.0', 'saved-plaintext'),
       { shipped: { subject: 'payload.customer' } },
@@ -106,7 +104,6 @@ describe('of 0.3.0', () => {
   })
 
   test('a condition on a field that it has encrypted is refused', async () => {
-    allowWarnings('TETRALOG_DECLARATION')
     const personal = { shipped: { subject: 'entity', except: ['city'] } }
     const unless = { match: { fact: 'shipped', payload: { city: 'York' } } }
     const appending = withKeys(new Fixture('0.3.0', 'encrypted-field'), personal, (store) =>

@@ -47,7 +47,7 @@ describe.runIf(hasTools).each([
     const [ofEntity, ofProjection] = [hiddenBy(NAMES[saver], 'item:1'), hiddenBy(NAMES[saver])]
     expect(await runOn(other, path, code)).toEqual([
       ...[null, ofEntity, ofProjection, ofProjection, ofEntity],
-      ...[['c'], ['TETRALOG_STATE_UNREADABLE']],
+      ...[['c'], []],
     ])
     expect(await runOn(saver, path, LOAD)).toEqual([ALL, ALL])
     const metadata = "return [...(await store.snapshots.load('item:1', { name: 'list' })).metadata]"
@@ -79,7 +79,7 @@ describe.runIf(hasTools).each([
         name: 'list',
         runtime: family,
       }))
-      expect(await runOn(other, path, code)).toEqual([named, named, ['TETRALOG_STATE_UNREADABLE']])
+      expect(await runOn(other, path, code)).toEqual([named, named, []])
       const compact = 'return (await store.compact()).unreadableStates'
       expect(await runOn(saver, path, compact)).toBe(null)
       expect(await runOn(other, path, `await store.delete('item:1'); ${compact}`)).toBe(null)

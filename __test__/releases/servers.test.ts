@@ -18,10 +18,10 @@ import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { counter, filtersFor, rowPerEvent } from './application.mjs'
-import { expectToContinue, WORKLOAD_WARNINGS } from './continuing.js'
+import { expectToContinue } from './continuing.js'
 import { Fixture, releasesWith, slowUnlessNewest } from './fixtures.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE', ...WORKLOAD_WARNINGS)
+allowWarnings('TETRALOG_JOURNAL_UNSAFE')
 
 let postgres: Postgres
 

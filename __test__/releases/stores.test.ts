@@ -7,18 +7,9 @@ import { coldFiles, compressedFiles } from '../helpers/compression.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { DAY_MS } from './application.mjs'
-import {
-  CHECKS,
-  deletions,
-  expectToContinue,
-  handledBy,
-  retention,
-  WORKLOAD_WARNINGS,
-} from './continuing.js'
+import { CHECKS, deletions, expectToContinue, handledBy, retention } from './continuing.js'
 import { featuresOf } from './features.mjs'
 import { Fixture, RELEASES, releasesWith, slowUnlessNewest } from './fixtures.js'
-
-allowWarnings(...WORKLOAD_WARNINGS)
 
 const EVENT = { entity: 'later', fact: 'noted' }
 const bucketOf = (fixture: Fixture) => ({ url: pathToFileURL(fixture.path('bucket')).href })

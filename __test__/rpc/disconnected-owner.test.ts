@@ -7,10 +7,8 @@ import { filesWith, gate, nodeOf } from '../cluster/nodes.js'
 import { Relay } from '../helpers/relay.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, TOKENS, tokensFile } from '../server/servers.js'
 
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 beforeEach(() => shrinkTimeouts({ ownerReply: 1500 }))
 
 async function serve(store: Store, relay: Relay): Promise<Store> {

@@ -16,7 +16,6 @@ import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 import { connected, program } from './processes.js'
 
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 vi.setConfig({ testTimeout: 90_000 })
 
 const WORKER = { from: 'start', distribute: true, leaseMs: 60_000 } as const

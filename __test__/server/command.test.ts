@@ -80,7 +80,7 @@ test('serve fails when the thread of its server ends again and again', {
     process.exitCode = await run(words, process, new AbortController())`
   expect(await run(source, [temporaryFolder()])).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining('TETRALOG_SERVER_STOPPED'),
+    stderr: expect.stringContaining('TETRALOG_BUG'),
   })
 })
 

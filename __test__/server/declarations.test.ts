@@ -98,7 +98,7 @@ describe('a new release changes a field that the old one filters on', () => {
   }
 
   test('it cannot encrypt the field of a consumer, other readers stop, and conditions are refused', async () => {
-    allowWarnings('TETRALOG_DECLARATION', 'TETRALOG_PROJECTION_STOPPED')
+    allowWarnings('TETRALOG_PROJECTION_STOPPED')
     const { store, url, token, connect } = await releases()
     await using old = await connect(OLD)
     await old.append(event)
@@ -147,7 +147,6 @@ describe('a new release changes a field that the old one filters on', () => {
   const inTown = (town: string) => ({ entity: 'e', fact: 'shipped', payload: { town } })
 
   test('its running readers follow a rename, and miss and repeat nothing', async () => {
-    allowWarnings('TETRALOG_CONSUMER_TWICE')
     const { store, connect } = await releases()
     await using old = await connect(OLD)
     await old.append(event)
@@ -242,7 +241,6 @@ describe('a new release changes a field that the old one filters on', () => {
   })
 
   describe('while a new clear field is checked', () => {
-    allowWarnings('TETRALOG_DECLARATION')
     const SECRET_CITY = { shipped: { subject: 'entity' } }
     const other = { entity: 'other', fact: 'shipped', payload: { street: 'Lane 1' } }
     const counter = { initial: () => 0, apply: (count: number) => count + 1 }

@@ -89,12 +89,7 @@ export class Judge {
     const run = this.#run
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
     this.#checkNoPlaintext(warnings)
-    // An outage may keep an erasure from looking for plaintext, but it must never find any.
-    const others = warnings.filter(
-      ({ code, message }) =>
-        code !== 'TETRALOG_STILL_READABLE' || !message.includes('could not check'),
-    )
-    expect(others.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
+    expect(warnings.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
     const lagging = warnings.filter(({ message }) => message.includes('falling behind'))
     expect(lagging.filter(({ message }) => !message.includes(OUTAGE_CODE))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)

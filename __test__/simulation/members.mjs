@@ -17,7 +17,7 @@ import {
 } from './domain.mjs'
 import { exportOf } from './model.mjs'
 import { readNotes, writeNote } from './notes.mjs'
-import { assertNoPlaintextInError } from './plaintext.mjs'
+import { assertNoPlaintextInError, checkedErase } from './plaintext.mjs'
 
 /** All processes write to one file, so any of them can complete an erasure that a kill has interrupted. */
 export const memberNotesIn = (notes) => join(notes, 'members')
@@ -169,14 +169,14 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
     note('erasing', { subject, address })
     onErasure?.()
     onErasure = undefined
-    const { receipt } = await store.erase(subject, options)
+    const { receipt } = await checkedErase(store, subject, options)
     note('erased', { subject, position: receipt.position })
     erasures.shift()
     const found = (await holdersOf(address)).map(({ entity }) => entity)
     assert.ok(!found.includes(subject), `${subject} is found after its erasure`)
     if (address >= ADDRESSES) await claim(address, 'unless')
     else if (random(3) > 0) return
-    const again = await store.erase(subject, options)
+    const again = await checkedErase(store, subject, options)
     assert.deepEqual([again.receipt.duplicate, again.receipt.position], [true, receipt.position])
     note('erasure repeated', { subject })
   }

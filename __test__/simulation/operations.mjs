@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { uuidFrom } from '../../dist/index.js'
 import { balance, erasureRecord, mails, plaintext, secret } from './domain.mjs'
 import { describe, ofFact, withEvents, withoutErased, withRules } from './model.mjs'
+import { checkedErase } from './plaintext.mjs'
 
 const ROUTES = ['store', 'tenant', 'http', 'import', 'blocking']
 
@@ -131,7 +132,7 @@ export const OPERATIONS = {
       return { subject, ...(isRecorded && { append: erasureRecord(subject, { subject }) }) }
     },
     run: async ({ subject, append }, lane) =>
-      void (await lane.store.erase(subject, { append, allowUnknown: true })),
+      void (await checkedErase(lane.store, subject, { append, allowUnknown: true })),
     apply: (state, { subject, append = [] }) =>
       withEvents(
         { ...state, erased: [...state.erased, subject] },

@@ -38,3 +38,22 @@ export function assertNoPlaintextBelow(folder) {
     if (lstatSync(path).isFile()) assertNoPlaintextInFile(path)
   }
 }
+
+/** The reasons for which an erasure may be incomplete, although it has found nothing readable. An outage leaves it `unchecked`. */
+const HARMLESS = [
+  'bucket',
+  'journal',
+  'limitedToken',
+  'needsCompaction',
+  'savedStates',
+  'setAside',
+  'tables',
+  'unchecked',
+]
+
+/** Erases a subject, and throws if that has found any of its data readable. */
+export async function checkedErase(store, subject, options) {
+  const erased = await store.erase(subject, options)
+  assert.deepEqual(erased.reasons?.filter(({ code }) => !HARMLESS.includes(code)) ?? [], [])
+  return erased
+}

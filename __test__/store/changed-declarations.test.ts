@@ -49,8 +49,6 @@ async function expectRefusedEverywhere(store: Store): Promise<void> {
 }
 
 describe('a field that was encrypted, and is clear now', () => {
-  allowWarnings('TETRALOG_DECLARATION')
-
   test('is refused in every filter, with or without keys or an index', async () => {
     const open = await releases()
     await (await open(SECRET)).append(ADA)
@@ -124,8 +122,6 @@ describe('a field that was encrypted, and is clear now', () => {
 })
 
 describe('a field that was clear', () => {
-  allowWarnings('TETRALOG_DECLARATION')
-
   test('is found by queries and deletions, if it was dropped from the events too', async () => {
     const open = await releases()
     await (await open(CLEAR)).append(ADA)
@@ -209,7 +205,6 @@ test('a new clear field of a fact with many events is checked in the background'
 })
 
 test('a searchable field that was never stored can become clear', async () => {
-  allowWarnings('TETRALOG_DECLARATION')
   const open = await releases()
   await (await open(SEARCHABLE)).append(OTHER)
   await (await open(CLEAR)).append(ADA, { unless: { match } })
@@ -219,8 +214,6 @@ test('a searchable field that was never stored can become clear', async () => {
 })
 
 describe('while a new clear field is being checked', () => {
-  allowWarnings('TETRALOG_DECLARATION')
-
   /** Holds the check back at the oldest event, which has a subject of its own. */
   async function checking(payload: object) {
     const open = await releases()
@@ -293,7 +286,6 @@ describe('while a new clear field is being checked', () => {
 })
 
 test('a check that fails is no finding, and only filters on the new field depend on it', async () => {
-  allowWarnings('TETRALOG_DECLARATION')
   const open = await releases()
   await (await open(SECRET)).append(OTHER)
   const failing = vi.spyOn(KeyCache.prototype, 'fetch').mockRejectedValue(new Error('No key.'))
@@ -324,7 +316,6 @@ test('a fact that is no longer encrypted is refused in filters until its envelop
 })
 
 describe('encrypted values that the first check could not see', () => {
-  allowWarnings('TETRALOG_DECLARATION')
   const expectRefused = (store: Store, filter = match) =>
     expect((async () => store.append([], { unless: { match: filter } }))()).rejects.toThrow(MISSES)
 
@@ -459,7 +450,6 @@ describe('encrypted values that the first check could not see', () => {
 })
 
 test('an older release cannot encrypt a new clear field that a consumer filters on', async () => {
-  allowWarnings('TETRALOG_DECLARATION')
   const open = await releases()
   await open(SECRET)
   await (await open(CLEAR)).consumers.create('pull', match, { from: 'start' })
@@ -484,7 +474,6 @@ test('stopEncrypting() changes nothing for a field that was added or renamed in 
 })
 
 describe('a changed subject', () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const [BY_ORDER, BY_CUSTOMER] = ['entity', 'payload.customer'].map((subject) => ({
     shipped: { subject },
   }))
@@ -507,7 +496,6 @@ describe('a changed subject', () => {
   })
 
   test('is looked for at both paths after a rollback, and changed back by stopEncrypting()', async () => {
-    allowWarnings('TETRALOG_DECLARATION')
     const open = await releases()
     await open(BY_CUSTOMER)
     await (await open(BY_ORDER)).append(shipped('order:1'))

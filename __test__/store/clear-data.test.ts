@@ -8,7 +8,6 @@ import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, memoryVault, releases } from '../helpers/encryption.js'
 import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const PERSONAL = { registered: { subject: 'entity' } } as const
 const eventOf = (fact: string, more: object = {}) => ({
@@ -132,7 +131,6 @@ describe('a clear fact', () => {
   })
 
   test("that nobody has declared keeps an erasure of its entity's subject incomplete", async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await (await open()).append(eventOf('emailChanged'))
     const store = await open(PERSONAL)
@@ -226,7 +224,6 @@ describe('the tags of an event without a payload', () => {
   })
 
   test('are accepted if its fact had tags before, and then keep an erasure incomplete', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await (await open()).append(claim('claimed'))
     const store = await open(PERSONAL)

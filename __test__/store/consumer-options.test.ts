@@ -15,7 +15,7 @@ import { memoryStore, openStore, temporaryFolder, testOfWriter } from '../helper
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 
-allowWarnings('TETRALOG_CONSUMER_TWICE', 'TETRALOG_HANDLER_FAILED')
+allowWarnings('TETRALOG_HANDLER_FAILED')
 
 const DAY = 86_400_000
 const ORDERS = ['entity', 'scope', 'log', 'none'] as const

@@ -14,10 +14,8 @@ import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
-
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 
 const PLACED = { entity: 'order:1', fact: 'placed' }
 

@@ -3,10 +3,7 @@ import { describe, expect, test } from 'vitest'
 import type { ConsumerOptions, RecordedEvent, Store } from '../../index.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
-
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 
 const [OLD, NEW] = [
   ['placed', 'dropped'],
@@ -167,12 +164,4 @@ describe.each(['handler', 'worker', 'pull'] as const)('the changed filter of a %
     await store.append({ entity: 'late', fact: 'refunded' })
     expect(await run([...NEW, 'unused'], 'start')).toEqual([12])
   })
-})
-
-test('a consumer that stands by for one of its own process warns', async () => {
-  const { start } = releases()
-  expect(await warningsOf('TETRALOG_CONSUMER_TWICE', () => start(OLD))).toEqual([])
-  expect(await warningsOf('TETRALOG_CONSUMER_TWICE', () => start(OLD))).toEqual([
-    expect.stringContaining('hot reload'),
-  ])
 })

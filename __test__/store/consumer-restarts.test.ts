@@ -2,9 +2,6 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { eventsOf, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-allowWarnings('TETRALOG_CONSUMER_TWICE')
 
 const at = ({ entity, version }: RecordedEvent): string => `${entity}${version}`
 

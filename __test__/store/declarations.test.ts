@@ -8,7 +8,6 @@ import { READ_ENCRYPTED_RANGES } from '../../src/features/encryption/declaration
 import { contextOf } from '../../src/store.js'
 import { erasure, releases } from '../helpers/encryption.js'
 import { openStore, positions, temporaryFolder, testWithFiles } from '../helpers/stores.js'
-import { allowFilesLeft, allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const fact = 'placed'
 const subject = 'payload.customer'
@@ -78,7 +77,6 @@ describe('a process that does not declare a fact', () => {
     for await (const event of store.all()) expect(event.text()).not.toContain('phone')
 
     await store.stopEncrypting(fact)
-    allowWarnings('TETRALOG_DECLARATION')
     await open(LOOSE)
     const later = await open({})
     await later.append(order('a'))
@@ -86,7 +84,6 @@ describe('a process that does not declare a fact', () => {
   })
 
   test('stores plaintext only after stopEncrypting()', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await expect((await open(STRICT)).stopEncrypting(fact)).rejects.toThrow(/still declares/)
     const store = await open()
@@ -108,7 +105,6 @@ describe('a process that does not declare a fact', () => {
 })
 
 describe('erase()', () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const rangesOf = (store: Store) =>
     contextOf(store, 'test').writer.call(READ_ENCRYPTED_RANGES, {
       fact,
@@ -143,20 +139,16 @@ describe('erase()', () => {
       ...erasure(0, 'needsCompaction'),
       needsCompaction: true,
     })
-    allowFilesLeft()
     await store.compact()
     expect(await store.erase('a')).toEqual(erasure(0))
-    const erase = async () =>
-      expect(await store.erase('only')).toMatchObject({ keys: 0, readable: 1 })
-    expect((await warningsOf('TETRALOG_STILL_READABLE', erase)).at(-1)).toMatch(
-      /'placed' of 'order:only' at position 1/,
-    )
+    const only = await store.erase('only')
+    expect(only).toMatchObject({ keys: 0, readable: 1 })
+    expect(only.reasons?.[0]?.message).toMatch(/'placed' of 'order:only' at position 1/)
     // A field that an older event has in the clear can be redacted without an erasure too.
     expect(await store.redact('order:b', { members: ['phone'] })).toMatchObject({ events: 1 })
   })
 
   test('lists events that are encrypted for an earlier subject', async () => {
-    allowWarnings('TETRALOG_DECLARATION')
     const open = await releases()
     await (await open({ placed: { subject: 'entity' } })).append(order('a'))
     const store = await open(STRICT)
@@ -167,7 +159,6 @@ describe('erase()', () => {
   })
 
   test('lists a copied envelope of another subject', async () => {
-    allowWarnings('TETRALOG_DECLARATION')
     const open = await releases()
     await (await open({})).append({ ...order('a'), encrypt: { subject: 'other' } })
     const store = await open(STRICT)
@@ -182,7 +173,6 @@ describe('erase()', () => {
   })
 
   test('does not list the events of others because a subject was once declared wrongly', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await open({ placed: { subject: 'payload.agent' } })
     const store = await open(STRICT)
@@ -205,7 +195,6 @@ describe('erase()', () => {
   })
 
   test('finds plaintext that was deleted during an earlier erasure, and is back', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const open = await releases()
     await (await open()).append(order('a'))
     const store = await open(STRICT)
@@ -375,13 +364,10 @@ test('a condition may name a date that its schema parses', async () => {
   })
 })
 
-test('leaving an encrypted field clear warns at the start and refuses later filters, but a new field does not', async () => {
+test('leaving an encrypted field clear refuses later filters, but a new field does not', async () => {
   const open = await releases()
   await (await open(STRICT)).append(order('a'))
   const wider = { placed: { subject, except: ['customer', 'phone', 'total'] } }
-  expect(await warningsOf('TETRALOG_DECLARATION', () => open(wider))).toEqual([
-    expect.stringMatching(/adds 'phone' to except .* Earlier events have it encrypted/),
-  ])
   for (const personal of [wider, undefined]) {
     const store = await open(personal)
     const count = (payload: Record<string, string>) => store.query({ fact, payload }).count()
@@ -390,7 +376,7 @@ test('leaving an encrypted field clear warns at the start and refuses later filt
   }
 })
 
-test('erase() warns if a dead letter keeps its event from a consumer', async () => {
+test('erase() says if a dead letter keeps its event from a consumer', async () => {
   const store = await (await releases())(STRICT)
   await store.append([order('a'), order('b')])
   for (const [name, filter] of [
@@ -402,13 +388,13 @@ test('erase() warns if a dead letter keeps its event from a consumer', async () 
     await store.consumers.settle(name, { park: first.map(({ lease }) => lease), done: [1] })
     await expect.poll(() => store.consumers.parked(name).toArray()).toHaveLength(1)
   }
-  const warningsFor = (customer: string) =>
-    warningsOf('TETRALOG_STILL_READABLE', () =>
-      store.erase(customer, { append: { entity: `order:${customer}`, fact: 'erased' } }),
-    )
-  expect(await warningsFor('b')).toEqual([])
-  expect(await warningsFor('a')).toEqual([
-    expect.stringContaining(": 'index' at position 0. Retry"),
+  const reasonsFor = async (customer: string) =>
+    (
+      await store.erase(customer, { append: { entity: `order:${customer}`, fact: 'erased' } })
+    ).reasons?.filter(({ code }) => code === 'deadLetters') ?? []
+  expect(await reasonsFor('b')).toEqual([])
+  expect(await reasonsFor('a')).toMatchObject([
+    { message: expect.stringContaining(": 'index' at position 0. Retry") },
   ])
 })
 
@@ -416,9 +402,7 @@ test('a new field in except does not count as encrypted because upcast gives it 
   const open = await releases()
   await (await open(STRICT)).append(order('a', { address: 'Lane 1' }))
   const apply = ({ payload }: { payload: object }) => ({ phone: null, ...payload })
-  expect(
-    await warningsOf('TETRALOG_DECLARATION', () =>
-      open(LOOSE, { upcast: { writes: ['phone'], apply } }),
-    ),
-  ).toEqual([])
+  const store = await open(LOOSE, { upcast: { writes: ['phone'], apply } })
+  await store.close()
+  expect(await (await open(LOOSE)).query({ fact, payload: { phone: '555' } }).count()).toBe(0)
 })

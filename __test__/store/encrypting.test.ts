@@ -20,7 +20,6 @@ import {
 } from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const TYPE = 'application/vnd.tetralog.encrypted'
 const ORDER = {
@@ -388,7 +387,6 @@ describe('an append', () => {
   test('of any size and mix is stored whole and in order, or refused whole', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const random = randomNumbers(SEED)
     for (let round = 0; round < 2 * SCALE; round++) {
       const { store: first, open } = await encryptingStore()
@@ -431,7 +429,6 @@ describe('an append', () => {
 
 describe('an erasure', () => {
   test('makes the payloads of its subjects unreadable, also those that were read but not decoded', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, open } = await encryptingStore()
     const appending = store.append(['a', 'b', 'c'].map((subject) => secretOf(subject, subject)))
     expect(await store.erase('a')).toEqual(erasure(1, 'undeclared'))
@@ -476,7 +473,6 @@ describe('an erasure', () => {
   })
 
   test('is no outage for a consumer whose appends it refuses', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store } = await encryptingStore()
     await store.erase('a')
     await store.append(['x', 'y', 'z'].map((entity) => ({ entity, fact: 'placed' })))

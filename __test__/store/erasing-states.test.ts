@@ -6,7 +6,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { filesWith, nodeOf } from '../cluster/nodes.js'
 import { setAndRelease } from '../helpers/retention.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 
 const SECRET = 'ada@example.org'
 const count: Fold<number> = {
@@ -260,7 +260,7 @@ describe('under a retention rule', () => {
   })
 })
 
-testOfWriter('a filter in use stays with a warning, and goes once it is not', async () => {
+testOfWriter('a filter in use stays and is named, and goes once it is not', async () => {
   await store.append(HERS)
   const filter = { tags: { all: HERS.tags } }
   const running = [
@@ -268,13 +268,15 @@ testOfWriter('a filter in use stays with a warning, and goes once it is not', as
     await store.consume('mails', filter, () => {}, { from: 'start' }),
   ]
   for (const one of running) await one.upTo()
-  const warnings = await warningsOf('TETRALOG_FILTER_KEPT', erase)
-  expect(warnings).toEqual([
-    expect.stringContaining("projection 'count'"),
-    expect.stringContaining("consumer 'mails'"),
-  ])
+  await store.delete(HERS.entity, { partial: true })
+  const keptFilters = [
+    { kind: 'projection', name: 'count' },
+    { kind: 'consumer', name: 'mails' },
+  ]
+  expect(await store.compact()).toMatchObject({ keptFilters })
+  expect(await store.compact()).toMatchObject({ keptFilters })
   for (const one of running) await one.close()
-  await store.compact()
+  expect(await store.compact()).not.toHaveProperty('keptFilters')
   expect(filesWith(path, SECRET)).toEqual([])
 })
 

@@ -11,14 +11,13 @@ import {
   registered,
 } from '../helpers/encryption.js'
 import { openStore, testWithFiles } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { warningsOf } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const ERASED = { entity: 'ada', fact: 'erased' }
 
 describe('the option append of erase()', () => {
   test('is stored once the subject is erased, and only once', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store } = await declaringStore()
     await store.append(registered('ada', ADA))
     const seen: unknown[] = []
@@ -63,7 +62,6 @@ describe('the option append of erase()', () => {
   })
 
   test('must fit its schema before a key is destroyed', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const validate = (value: unknown) => (value ? { value } : { issues: [{ message: 'no' }] })
     const schemas = { erased: { '~standard': { version: 1, vendor: 'test', validate } } } as const
     const { store, vault } = await encryptingStore({ schemas })

@@ -5,7 +5,6 @@ import { describe, expect, test } from 'vitest'
 import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, registered, releases } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 
 const personal = { registered: { subject: 'entity' } } as const
 const ADDRESS = 'ada@example.org'
@@ -25,15 +24,11 @@ function setAside(path: string, folder: string): string {
 }
 
 describe('a subject that never had a key', () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
-
   test('is reported by its index at every call, unless that is allowed', async () => {
     const { store } = await storeWithAda()
-    const erasing = async () =>
-      expect(await store.erase(['ada', 'ada', 'Ada'])).toEqual(erasure(1, 'unknownSubject'))
-    expect(await warningsOf('TETRALOG_STILL_READABLE', erasing)).toEqual([
-      expect.stringContaining('no data for subjects[2], which'),
-    ])
+    const erased = await store.erase(['ada', 'ada', 'Ada'])
+    expect(erased).toEqual(erasure(1, 'unknownSubject'))
+    expect(erased.reasons?.[0]?.message).toContain('no data for subjects[2], which')
     expect(await store.erase('Ada')).toEqual(erasure(0, 'unknownSubject'))
     expect(await store.erase('Ada', { allowUnknown: true })).toEqual(erasure(0))
     expect(await store.erase('ada')).toEqual(erasure(0))

@@ -8,7 +8,6 @@ import { stores } from '../helpers/cleanup.js'
 import { encryptingStore, keys, memoryVault, secretOf } from '../helpers/encryption.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const TAG = '$subject-erased'
 const RECORD = { entity: 'e', fact: 'erased', tags: ['!', 'a', 'b'] }
@@ -90,7 +89,6 @@ testOfWriter('a node of the vault catches up with its journal', async () => {
 })
 
 test('a tag that is imported from another vault, or forged, erases nobody and holds up no reader', async () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const [{ store: source }, { store }] = [await encryptingStore(), await encryptingStore()]
   const file = join(temporaryFolder(), 'events.ndjson')
   await source.erase('ada', { append: RECORD })

@@ -11,8 +11,6 @@ import { erasure, keys, releases } from '../helpers/encryption.js'
 import { embeddedContextOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
-allowWarnings('TETRALOG_STILL_READABLE')
-
 const fact = 'shipped'
 const BY_ENTITY = { shipped: { subject: 'entity' } }
 const BY_FIELD = { shipped: { subject: 'payload.customer' } }
@@ -160,7 +158,6 @@ describe.each([
   })
 
   test('is reported if this runtime cannot tell whether it has purged plaintext', async () => {
-    allowWarnings('TETRALOG_STATE_UNREADABLE')
     const open = await releases()
     await (await open()).append(shipped('a'))
     const store = await open(personal)
@@ -346,7 +343,6 @@ test("a consumer's plaintext error and its dead letter are reasons", async () =>
 })
 
 test('a read-only store cannot complete an erasure', async () => {
-  allowWarnings('TETRALOG_VAULT')
   const open = await releases()
   await (await open(BY_ENTITY)).append(shipped('a'))
   const reader = await open(BY_ENTITY, { readOnly: true, durability: undefined })

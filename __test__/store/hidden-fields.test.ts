@@ -4,7 +4,6 @@ import type { Filter, RecordedEvent, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { releases } from '../helpers/encryption.js'
 import { positions, testWithFiles } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const fact = 'noted'
 const note = (payload: object, except?: string[]) => ({
@@ -96,7 +95,6 @@ describe('a field that the option encrypt has hidden', () => {
   test('stays refused when a declaration leaves it clear', async () => {
     const open = await releases()
     await (await open({})).append(note({ topic: 't' }))
-    allowWarnings('TETRALOG_DECLARATION')
     const store = await open({ noted: { subject: 'entity', except: ['topic'] } })
     await expectRefusedEverywhere(store, { fact, payload: { topic: 't' } })
   })

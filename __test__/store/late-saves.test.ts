@@ -10,10 +10,7 @@ import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowFilesLeft } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
-
-allowFilesLeft()
 
 const EMAIL = 'ada@example.org'
 const PLACED = { entity: 'order:1', fact: 'placed', payload: { email: EMAIL } }

@@ -1,28 +1,8 @@
 // Handlers that wait for their own consumer, or close it.
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { type Consumer, type Fold, manualTime, Store } from '../../index.js'
+import type { Consumer, Fold } from '../../index.js'
 import { eventsOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
-
-test('a warning tells of a handler that awaits upTo() of its own consumer', async () => {
-  allowWarnings('TETRALOG_LONG_WAIT')
-  const time = manualTime()
-  const store = await Store.memory({ time })
-  await store.append(eventsOf('a', 1))
-  const warnings: string[] = []
-  process.once('warning', ({ message }) => warnings.push(message))
-  const consumer: Consumer = await store.consume('c', {}, () => consumer.upTo(), { from: 'start' })
-  while (warnings.length === 0) {
-    time.advance(10_000)
-    await setImmediate()
-  }
-  expect(warnings[0]).toMatch(
-    /'c' has waited .* position 0\. If that handler is itself awaiting upTo\(\)/,
-  )
-  await consumer.close({ timeoutMs: 0 })
-  await store.close()
-})
 
 test('a handler may call upTo() if it does not wait for it, or only for earlier events', async () => {
   const store = await memoryStore()

@@ -18,7 +18,6 @@ import {
   withEmail,
 } from '../helpers/encryption.js'
 import { memoryStore, openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const TYPE = 'application/vnd.tetralog.encrypted'
 const SECRET = 'ada@example.org'
@@ -269,7 +268,6 @@ describe('an export for a subject', () => {
   const linesOf = (file: string) => readFileSync(file, 'utf8').split('\n').filter(Boolean)
 
   test('has all its events decrypted, and nothing of others', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store: first, open, undeclared } = await declaringStore()
     await first.close()
     const before = await undeclared()

@@ -6,7 +6,6 @@ import { generateKey, type IntegrityOptions, Store, type StoreOptions } from '..
 import { forge, hashesOf, keys, secretFile, signer, verifier } from '../helpers/keys.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowFilesLeft } from '../helpers/warnings.js'
 
 const SMALL = { segmentMaxBytes: 1 << 20 }
 const open = (folder: string, integrity?: IntegrityOptions, options?: StoreOptions) =>
@@ -117,7 +116,6 @@ test('protect converts a store once, with or without its history', async () => {
 })
 
 test('after a rekey through a shared store, the old key is neither needed nor accepted', async () => {
-  allowFilesLeft()
   const [folder, fresh] = [await filled({ keys }), generateKey()]
   const both = await open(folder, { keys: `${fresh}\n${keys}` }, { shared: true })
   await both.append(eventsOf('new', 1))

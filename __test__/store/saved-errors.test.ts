@@ -46,7 +46,6 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
     ['a plain event', JOB],
     ["another person's event", secretOf('bob', 1, 'job')],
   ])('at %s is destroyed with the person whom it quotes', { tags: 'slow' }, async (_, job) => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path, vault } = await encryptingStore()
     await store.append([secretOf('ada', ADA), job])
     await store.erase('earlier')
@@ -65,7 +64,6 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('outlives the erasure of others if it used only the data of its own subject', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
     await run(store, async () => {
@@ -80,7 +78,6 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('is in the warning, and lasts until any erasure, if nothing was decrypted', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path } = await encryptingStore()
     await store.append(JOB)
     const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
@@ -95,7 +92,6 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   })
 
   test('shows what cannot be personal, also without the keys', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const { store, path } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
     const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
@@ -278,10 +274,9 @@ test.each([
   },
 )
 
-test('erase() warns of a plaintext message for an event of its subject, until that is skipped', {
+test('erase() reports a plaintext message for an event of its subject, until that is skipped', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const { store: first, path, open } = await encryptingStore()
   await first.append(secretOf('ada', ADA, 'job'))
   await first.close()
@@ -289,8 +284,10 @@ test('erase() warns of a plaintext message for an event of its subject, until th
   await RUNNERS['pull consumer']?.(keyless, async () => fail())
   await keyless.close()
   const store = await open()
-  const erase = (subject: string) =>
-    warningsOf('TETRALOG_STILL_READABLE', () => store.erase(subject, { allowUnknown: true }))
+  const erase = async (subject: string) => {
+    const { reasons = [] } = await store.erase(subject, { allowUnknown: true })
+    return reasons.filter(({ code }) => code === 'errorMessages').map(({ message }) => message)
+  }
   expect(await erase('bob')).toEqual([])
   expect(await erase('ada')).toEqual([expect.stringContaining("'c' at position 0")])
   await store.consumers.skip('c', 'job')
@@ -301,7 +298,6 @@ test('erase() warns of a plaintext message for an event of its subject, until th
 })
 
 test('the error at the event of an erasure is readable, also after the call is repeated', async () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   const { store } = await encryptingStore()
   await store.append(secretOf('bob'))
   await store.event(0)

@@ -17,7 +17,6 @@ import {
   withEmail,
 } from '../helpers/encryption.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
-import { allowWarnings } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const TAKEN = { code: 'ERR_CONDITION_FAILED' }
@@ -290,7 +289,6 @@ describe('a search that could be wrong is refused', () => {
     { tags: 'slow' },
     async (_, more, remove) => {
       // The encrypted event also hides a field that the declaration leaves clear.
-      allowWarnings('TETRALOG_DECLARATION')
       const { store: first, open, undeclared } = await declaringStore()
       const many = (prefix: string) =>
         Array.from({ length: 3000 }, (_, nth) => registered(prefix, `${prefix}${nth}`))

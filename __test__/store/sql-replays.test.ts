@@ -7,7 +7,6 @@ import type { RecordedEvent, Store } from '../../index.js'
 import { encryptingStore, keys, memoryVault, secretOf } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder, testWithFiles } from '../helpers/stores.js'
-import { warningsOf } from '../helpers/warnings.js'
 import { counting, memoryDatabase } from '../sql/databases.js'
 
 type Sql = sqlite.Database
@@ -167,10 +166,8 @@ test('tables are rebuilt if the store cannot name the deleted entities', async (
   await table.close()
   await store.consumers.delete(table.consumer)
   await store.delete('a')
-  const warnings = await warningsOf('TETRALOG_PROJECTION_REBUILT', async () => {
-    await (await start()).upTo()
-  })
-  expect([names(), calls, warnings.length]).toEqual(['b1', ['reset'], 1])
+  await (await start()).upTo()
+  expect([names(), calls]).toEqual(['b1', ['reset']])
 })
 
 testWithFiles('tables are rebuilt if a restore has undone their deletion', async () => {
@@ -183,7 +180,7 @@ testWithFiles('tables are rebuilt if a restore has undone their deletion', async
   const restored = await openStore(copy)
   await restored.delete('b')
   const { start, names } = namesIn(restored, database)
-  await warningsOf('TETRALOG_PROJECTION_REBUILT', async () => (await start()).upTo())
+  await (await start()).upTo()
   expect(names()).toBe('a1,a2')
 })
 

@@ -240,7 +240,6 @@ describe('acceptVault()', () => {
   })
 
   test('names the subjects without keys, and binds the store to an older or a new vault', async () => {
-    allowWarnings('TETRALOG_VAULT', 'TETRALOG_STILL_READABLE')
     const [path, vault] = [temporaryFolder(), await openStore(temporaryFolder())]
     const declaring = (one: Store) =>
       openStore(path, { encryption: { keys, vault: one, personal } } as never)
@@ -339,7 +338,6 @@ describe('a limited token', () => {
   })
 
   test('of the store erases only its own people, and is refused before the first step', async () => {
-    allowWarnings('TETRALOG_STILL_READABLE')
     const [vault, own] = [await memoryVault(), await memoryVault()]
     const store = await open(temporaryFolder(), vault)
     const { url } = await store.serve({ port: 0, jwt: { secret: fileWith(SECRET) } })

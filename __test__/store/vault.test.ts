@@ -25,7 +25,7 @@ import {
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { allowFilesLeft, allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 
 const storeWith = (vault: Store, ring: Secret = keys, path = temporaryFolder()) =>
   openStore(path, { durability: 'none', encryption: { keys: ring, vault } })
@@ -187,7 +187,6 @@ test('a store cannot be its own vault', async () => {
 })
 
 test('no file, backup, export or journal has plaintext or a key, and an erasure purges the wrapped one', async () => {
-  allowWarnings('TETRALOG_VAULT')
   const [vaultPath, backup, journal] = [temporaryFolder(), temporaryFolder(), new MemoryJournal()]
   const vault = await openStore(vaultPath)
   const { store, folder } = await nodeOf(journal, {
@@ -286,7 +285,6 @@ describe.each(
   test('gives racing processes one key for each subject, and tells all of an erasure', {
     tags: 'slow',
   }, async () => {
-    allowFilesLeft()
     const [vaults, path] = [await twoVaults(), temporaryFolder()]
     const [one, two] = (await Promise.all(
       vaults.map((vault) => openStore(path, { shared: true, encryption: { keys, vault } })),
@@ -369,7 +367,7 @@ test('a deletion that waits for an unreachable vault does not fail the appends a
 test('a client stops when its vault is restored, and puts back a key in use once that is accepted', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_VAULT', ...OUTAGE_WARNINGS)
+  allowWarnings(...OUTAGE_WARNINGS)
   const [served, backup] = [await openStore(temporaryFolder()), temporaryFolder()]
   const first = await served.serve({ port: 0, host: '127.0.0.1', anonymous: true })
   const relay = await relayTo(Number(new URL(first.url).port))
@@ -421,7 +419,6 @@ test('a subscription and a projection outlast an outage of the vault', {
 })
 
 test('a store that cannot follow its vault warns, and learns of erasures once it can', async () => {
-  allowWarnings('TETRALOG_STILL_READABLE')
   shrinkTimeouts({ longWait: 0 })
   const vault = await memoryVault()
   const [store, other] = [await storeWith(vault), await storeWith(vault)]

@@ -101,7 +101,7 @@ export async function serve(
       restarts = [...restarts.filter((at) => now() - at < RESTART_WINDOW_MS), now()]
       const givesUp = restarts.length > MAX_RESTARTS
       warn(
-        givesUp ? 'TETRALOG_SERVER_STOPPED' : 'TETRALOG_SERVER_FAILED',
+        'TETRALOG_BUG',
         `The server stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
       )
       if (givesUp) throw error

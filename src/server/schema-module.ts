@@ -23,7 +23,7 @@ export function surviveRejections(): void {
   process.on('unhandledRejection', (error) => {
     const advice = 'remove its asynchronous checks'
     warn(
-      'TETRALOG_SERVER_FAILED',
+      'TETRALOG_HANDLER_FAILED',
       `A promise was rejected, probably in a schema: ${advice}.${framesOf(error)}`,
     )
   })

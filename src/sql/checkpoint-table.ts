@@ -94,7 +94,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     this.#name = literal(name, 'options.name')
     this.#match = match
     this.#driver = openDriver()
-    this.#program = new Program(this.#name, this.#driver, onFault)
+    this.#program = new Program(this.#driver, onFault)
   }
 
   get isClosed(): boolean {

@@ -6,7 +6,6 @@ import type {
   TransactionWork,
 } from '../base/projection-target.js'
 import { Interceptor, type InterceptorOwner, type TransactionInfo } from './interceptor.js'
-import { LongWait } from './long-wait.js'
 import type { SqlDriver } from './steps.js'
 
 const SAVEPOINT = 'SAVEPOINT tetralog_event'
@@ -15,12 +14,10 @@ export class Program<Sql> implements InterceptorOwner {
   readonly onFault: (fault: ProgramFault) => void
   isClosed = false
   readonly #driver: SqlDriver<Sql>
-  readonly #longWait: LongWait
 
-  constructor(name: string, driver: SqlDriver<Sql>, onFault: (fault: ProgramFault) => void) {
+  constructor(driver: SqlDriver<Sql>, onFault: (fault: ProgramFault) => void) {
     this.#driver = driver
     this.onFault = onFault
-    this.#longWait = new LongWait(name)
   }
 
   close(): void {
@@ -34,11 +31,7 @@ export class Program<Sql> implements InterceptorOwner {
       Interceptor.open(connection, transaction, this.#driver, this)
     let interceptor = open()
     const calls: Transaction<Sql> = {
-      call: (one) => {
-        const waiting = interceptor.call(one)
-        if (waiting !== undefined) this.#longWait.begin(transaction.isReset ? 'reset' : 'apply')
-        return waiting
-      },
+      call: (one) => interceptor.call(one),
       *callOrUndo(one, isSkipped) {
         let isDone = true
         yield query(SAVEPOINT)
@@ -61,7 +54,6 @@ export class Program<Sql> implements InterceptorOwner {
       interceptor.refuseUnsent()
       hasFailed = false
     } finally {
-      this.#longWait.end()
       yield interceptor.close(hasFailed)
     }
   }

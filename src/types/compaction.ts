@@ -50,6 +50,19 @@ export interface Compacted {
    * Compact once with that runtime as the writer. Present only if there are any.
    */
   readonly unreadableStates?: readonly UnreadableState[]
+  /**
+   * The filters that keep a name, tag or value in the files, although only deleted events may have had it. Close or
+   * delete their owners, and compact again. Present only if there are any, and never after a dry run.
+   */
+  readonly keptFilters?: readonly KeptFilter[]
+}
+
+/** A filter that a compaction could not clean, because it is in use. */
+export interface KeptFilter {
+  /** What uses the filter. A SQL projection counts as a consumer. */
+  readonly kind: 'consumer' | 'projection' | 'retention'
+  /** The name of the consumer, the projection's fold or the retention rule. */
+  readonly name: string
 }
 
 /** A saved state in a format that this runtime cannot read. Bun's format differs from that of Node.js and Deno. */

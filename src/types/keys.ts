@@ -254,4 +254,9 @@ export interface AcceptedVault {
    * imported from a store with another vault. Erasing such a subject also makes its other events unreadable.
    */
   readonly subjectsWithOtherKeys: readonly string[]
+  /**
+   * Present if this is an older copy of the store's vault. Anybody who was erased after that copy was made is readable
+   * again, so erase them again. The events that `erase()` has appended say who they are.
+   */
+  readonly olderCopy?: true
 }

@@ -65,6 +65,10 @@ until they expire, unless you add --purge-bucket.`,
         )
         .join('')
       await terminal.result(text + left + keys + unreadable + copies, compacted)
+      for (const { kind, name } of compacted.keptFilters ?? [])
+        terminal.note(
+          `The filter of the ${kind === 'retention' ? 'retention rule' : kind} '${name}' keeps a name, tag or value of deleted events in the files. Stop or delete it, and compact again`,
+        )
       const aside = dryRun ? foldersSetAside(args[0] as string) : []
       if (aside.length > 0)
         terminal.note(

@@ -160,7 +160,7 @@ export async function eraseFilterTerms(
         (await owners.runsElsewhere(name))
       const next = encodeConsumer({ ...record, filters: withoutTerms(record.filters, erased) })
       if (isInUse || !(await state.replace('consumer', name, value, next)))
-        terms.keep(`the consumer '${name}'`, erased)
+        terms.keep({ kind: 'consumer', name }, erased)
     }
   }
 }

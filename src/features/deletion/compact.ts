@@ -6,7 +6,6 @@ import { unlessAborted } from '../../base/loop/abort.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { boolean, optionalSignal, readFields } from '../../base/validate/options.js'
 import { progressListener } from '../../base/validate/progress.js'
-import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { reportProgress, withProgress } from '../../log/progress-call.js'
 import { keepsCopies, removalMark } from '../../log/removal-mark.js'
@@ -62,8 +61,6 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
     const { bucketUntil, journalUntil, ...compacted } = await withProgress(signal, report, (call) =>
       writer.call(dryRun ? COMPACT_DRY_RUN : COMPACT, compaction, call),
     )
-    if (compacted.filesLeft !== undefined) warnOfFilesLeft(compacted.filesLeft)
-    if (compacted.unreadableStates && !dryRun) warnOfUnreadable(compacted.unreadableStates)
     return {
       ...compacted,
       ...(bucketUntil !== undefined && { bucketUntil: new Date(bucketUntil) }),
@@ -104,10 +101,13 @@ export async function compactHere(
   }
   const { result, purged } = await andPurgeBucket(context, what, purgeBucket, async () => {
     for (;;) {
-      const { deletionEpoch, unreadable } = await purgeStates(context, signal)
+      const { deletionEpoch, unreadable, keptFilters } = await purgeStates(context, signal)
       try {
         const compacted = await compactFiles(session, what, deletionEpoch, { signal, onProgress })
-        return withUnreadable(compacted, unreadable)
+        return withUnreadable(
+          { ...compacted, ...(keptFilters.length > 0 && { keptFilters }) },
+          unreadable,
+        )
       } catch (error) {
         // Another node undeleted something meanwhile, so start again.
         if (!isOutdatedDecision(error)) throw error
@@ -145,27 +145,11 @@ function andPurgeBucket(
 const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
   integrity && Buffer.from(keyId(integrity.keys[0])).toString('hex')
 
-function warnOfFilesLeft(files: number): void {
-  warn(
-    'TETRALOG_FILES_LEFT',
-    `The compaction could not remove ${files} of the old files, which still contain deleted data. They are removed at the next opening or compaction, when no read and no other process uses them.`,
-  )
-}
-
 const withUnreadable = (
   compacted: CompactionResult,
   states: readonly UnreadableState[],
 ): CompactionResult =>
   states.length === 0 ? compacted : { ...compacted, unreadableStates: states }
-
-/** The warning names no entities, because their names may be personal data. */
-function warnOfUnreadable(states: readonly UnreadableState[]): void {
-  const kinds = [...new Set(states.map(({ name, runtime }) => `'${name}' (${runtime})`))]
-  warn(
-    'TETRALOG_STATE_UNREADABLE',
-    `The compaction has kept saved states that may contain deleted data, because it cannot read their format: ${kinds.join(', ')}. Compact once more, with the runtime that has saved them as the writer.`,
-  )
-}
 
 /** Purges from this node's files the deletions that a compaction on any node has made final. */
 export async function compactFinal(context: DeletionContext, purgeBucket: boolean): Promise<void> {

@@ -22,7 +22,7 @@ import {
   type StateKey,
   unreadableState,
 } from '../../log/state/saved-states.js'
-import type { UnreadableState } from '../../types/index.js'
+import type { KeptFilter, UnreadableState } from '../../types/index.js'
 import { eraseFilterTerms, passDeletedEvents } from '../consumers/compaction.js'
 import { removePassedNotes } from '../external-projections/outdated.js'
 import { holdName } from '../folds/expiry-step.js'
@@ -36,16 +36,20 @@ import type { DeletionContext } from './context.js'
 
 /**
  * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged,
- * and the states that this runtime could not read.
+ * the states that this runtime could not read, and the filters that keep terms of deleted events.
  */
 export async function purgeStates(
   context: DeletionContext,
   signal: AbortSignal | undefined,
-): Promise<{ readonly deletionEpoch: number; readonly unreadable: readonly UnreadableState[] }> {
+): Promise<{
+  readonly deletionEpoch: number
+  readonly unreadable: readonly UnreadableState[]
+  readonly keptFilters: readonly KeptFilter[]
+}> {
   const { session, state, info, projections } = context
   const { deletionEpoch, hasExpired } = session.native
   // The engine will refuse the compaction anyway.
-  if (info.readOnly) return { deletionEpoch, unreadable: [] }
+  if (info.readOnly) return { deletionEpoch, unreadable: [], keptFilters: [] }
   await state.beginPurge(deletionEpoch)
   if (deletionEpoch > 0 || hasExpired)
     await Promise.all([
@@ -56,8 +60,9 @@ export async function purgeStates(
   await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
   await projections.removeExcess(context.needs)
   const { unreadable } = await removeOutdatedStates(context, false, signal)
-  if (deletionEpoch > 0 || hasExpired) await eraseTerms(context, deletionEpoch, signal)
-  return { deletionEpoch, unreadable }
+  const keptFilters =
+    deletionEpoch > 0 || hasExpired ? await eraseTerms(context, deletionEpoch, signal) : []
+  return { deletionEpoch, unreadable, keptFilters }
 }
 
 /**
@@ -159,22 +164,23 @@ async function isDeleted({ session }: DeletionContext, entity: string): Promise<
 
 /**
  * Erases the terms (names, tags, ids and values) of hidden events from all stored filters that are not in use, and
- * warns about the filters that are in use.
+ * returns the filters that keep some because they are in use.
  */
 async function eraseTerms(
   context: DeletionContext,
   deletionEpoch: number,
   signal: AbortSignal | undefined,
-): Promise<void> {
+): Promise<readonly KeptFilter[]> {
   const { session, state, projections, recentStates } = context
   const terms = new FilterTerms(session, state)
   await projections.eraseTerms(terms)
   await eraseFilterTerms(context, terms)
   for (const { name, match } of await ruleRecords(session, state).readable())
-    terms.keep(`the retention rule '${name}'`, await terms.erased(match))
+    terms.keep({ kind: 'retention', name }, await terms.erased(match))
   await removeCachedQueries(context, terms, signal)
   recentStates.clear()
   await terms.finish(deletionEpoch)
+  return terms.keptFilters
 }
 
 /** Removes the states that `load()` and `execute()` saved for queries with a term that no visible event has. */

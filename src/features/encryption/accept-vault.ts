@@ -2,9 +2,7 @@
 // subjects whose keys that vault lacks.
 
 import { fromData } from '../../base/error-data.js'
-import { ERASURE_TAG } from '../../base/index-tags.js'
 import { boolean, readFields } from '../../base/validate/options.js'
-import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
@@ -35,12 +33,20 @@ export async function acceptVault(
       for (const subject of unreadable.withoutKey) withoutKey.add(subject)
       for (const subject of unreadable.withOtherKey) withOtherKey.add(subject)
     }
+    const isOlder = await isOlderCopy(store, vault)
     if (!isDry) await bind(store, vault)
     return {
       subjectsWithoutKeys: [...withoutKey].sort(),
       subjectsWithOtherKeys: [...withOtherKey].sort(),
+      ...(isOlder && { olderCopy: true }),
     }
   })
+}
+
+async function isOlderCopy({ writer }: StoreContext, vault: Vault): Promise<boolean> {
+  const { id } = vault.store.info
+  const bound = await writer.call(READ_BINDING, id)
+  return bound?.vault === id && !(await inVault(vault.hasReached(bound.checkpoint)))
 }
 
 async function bind(store: StoreContext, vault: Vault): Promise<void> {
@@ -53,16 +59,6 @@ async function bind(store: StoreContext, vault: Vault): Promise<void> {
     acceptedUpTo,
   }
   let previous = await writer.call(READ_BINDING, info.id)
-  const isOlder =
-    previous?.vault === info.id && !(await inVault(vault.hasReached(previous.checkpoint)))
   do previous = await writer.call(ACCEPT_VAULT, { previous, next })
   while (!isSameBinding(previous, next))
-  if (isOlder) warnOfOlderVault()
-}
-
-function warnOfOlderVault(): void {
-  warn(
-    'TETRALOG_VAULT',
-    `acceptVault() has accepted an older copy of the vault, so anybody who was erased after that copy was made is readable again. Erase them again. The events that erase() has appended have the tag '${ERASURE_TAG}'.`,
-  )
 }

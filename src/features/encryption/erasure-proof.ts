@@ -4,7 +4,6 @@
 import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
 import { dateNow, stringifyJson } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvents } from '../../log/read/by-position.js'
 import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
@@ -61,7 +60,7 @@ export async function proveErasure(
   if (!mayWrite) {
     const message =
       'This process may not write to the store, which would therefore accept an older backup of the vault that still has the keys. Repeat the call on a writable store.'
-    reasons.addAndWarn({ code: 'unrecorded', message }, 'TETRALOG_VAULT')
+    reasons.add('unrecorded', message)
   }
   if (isSearched)
     await reasons.check('the dead letters of consumers', () =>
@@ -116,15 +115,6 @@ class Reasons {
     this.all.push({ code, message, ...(until !== undefined && { until: new Date(until) }) })
   }
 
-  /** Adds a reason and also warns of it, so that it is noticed even if the program ignores the result of `erase()`. */
-  addAndWarn(
-    reason: ErasureReason,
-    code: Parameters<typeof warn>[0] = 'TETRALOG_STILL_READABLE',
-  ): void {
-    this.all.push(reason)
-    warn(code, `The keys are destroyed, but the erasure is not complete. ${reason.message}`)
-  }
-
   addLimitedToken(): void {
     this.add(
       'limitedToken',
@@ -141,7 +131,7 @@ class Reasons {
       if (hasCode(error, 'ERR_FORBIDDEN')) this.addLimitedToken()
       else {
         const message = `erase() could not check ${what}. Call it again when this is resolved: ${messageOf(error)}`
-        this.addAndWarn({ code: 'unchecked', message })
+        this.add('unchecked', message)
       }
       return false
     }
@@ -202,7 +192,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
       .slice(0, NAMED)
       .map(({ fact, entity, position }) => `'${fact}' of '${entity}' at position ${position}`)
     const message = `${count === 1 ? '1 event has' : `${count} events have`} ${problem}: ${listOf(names, count)}. ${advice}`
-    reasons.addAndWarn({ code, message, events })
+    reasons.all.push({ code, message, events })
   }
   if (!session.personal?.facts.size)
     reasons.add(
@@ -234,24 +224,22 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
     'If they are about that person, redact them and compact the store. If that path was a mistake, call stopEncrypting() and declare the fact again.',
   )
   const { withExpired, unreadable, ofProgram } = search.states
-  // Only the program knows whether these snapshots have personal data, so they cause no warning.
   const own = [...ofProgram].filter((name) => !withExpired.has(name))
   if (own.length > 0)
     reasons.add(
       'savedStates',
       `Snapshots from snapshots.save() are not encrypted, and may have the data: ${listOf(own)}. Remove them with snapshots.delete(), or redact their entities by name and save them again without the data. Then compact the store.`,
     )
-  // Expired events can no longer be examined, and may all have been encrypted, so these states cause no warning either.
   if (withExpired.size > 0)
     reasons.add(
       'savedStates',
       `Unencrypted saved states include expired events that may have had the data in plaintext: ${listOf([...withExpired])}. Delete or redact their entities by name, without the option members. If you still need a state, save it again without the data. Then compact the store.`,
     )
   if (unreadable.size > 0)
-    reasons.addAndWarn({
-      code: 'unreadableStates',
-      message: `Saved states may have the data, and this runtime cannot read their format: ${listOf([...unreadable])}. Compact the store and call erase() again, both with the runtime that has saved them, or remove them with snapshots.delete().`,
-    })
+    reasons.add(
+      'unreadableStates',
+      `Saved states may have the data, and this runtime cannot read their format: ${listOf([...unreadable])}. Compact the store and call erase() again, both with the runtime that has saved them, or remove them with snapshots.delete().`,
+    )
 }
 
 function addUnpurged(
@@ -357,7 +345,7 @@ function addUnknownSubjects(
     ? 'never had a key, or lost it with the former vault'
     : 'never had a key'
   const message = `erase() has erased no data for ${which}, which ${why}. If the person has encrypted events, pass exactly what event.subject shows. If not, pass allowUnknown: true.`
-  reasons.addAndWarn({ code: 'unknownSubject', message })
+  reasons.add('unknownSubject', message)
 }
 
 async function addConsumers(
@@ -373,14 +361,14 @@ async function addConsumers(
   }
   const errors = await firstOf(plaintextErrors(store, new Set(subjects)))
   if (errors)
-    reasons.addAndWarn({
-      code: 'errorMessages',
-      message: `Consumers have error messages in plaintext for events of its subjects: ${errors}. Retry or skip those events, and compact the store.`,
-    })
+    reasons.add(
+      'errorMessages',
+      `Consumers have error messages in plaintext for events of its subjects: ${errors}. Retry or skip those events, and compact the store.`,
+    )
   const blocking = receipt && (await firstOf(blockingKeys(store, receipt)))
   if (blocking)
-    reasons.addAndWarn({
-      code: 'deadLetters',
-      message: `Dead letters keep its event from reaching consumers that may have to delete copies: ${blocking}. Retry or skip them.`,
-    })
+    reasons.add(
+      'deadLetters',
+      `Dead letters keep its event from reaching consumers that may have to delete copies: ${blocking}. Retry or skip them.`,
+    )
 }

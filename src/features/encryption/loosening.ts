@@ -4,7 +4,6 @@
 // background.
 import { invalidArgument } from '../../base/errors.js'
 import { isTemporary, Task } from '../../base/loop/task.js'
-import { warn } from '../../base/warnings.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import type {
@@ -64,7 +63,6 @@ export async function checkLoosening({ session, queue }: StoreContext): Promise<
           `${memberPath(ARGUMENT, [fact])}.except`,
           `has '${field}', which is searchable so far. Stored events may have it encrypted, so no filter or condition on it would work any more. Keep it searchable, and add the clear value under another name. Or first deploy a release that has it in neither list`,
         )
-      if (found === 'encrypted') warnOfLoosened([fact, field])
       findings[found].push(...names.map((name) => [fact, name] as const))
     }
   }
@@ -126,13 +124,6 @@ export async function isEncrypted(
   return found !== undefined
 }
 
-function warnOfLoosened([fact, field]: FactField): void {
-  warn(
-    CODE,
-    `A declaration adds '${field}' to except for '${fact}' events, so new events keep it after an erasure. Earlier events have it encrypted, so filters that would miss them are refused.`,
-  )
-}
-
 /**
  * Reads all stored events for each unchecked field, and records the result. Every process with keys does this, because
  * the process that declared a field may exit before it has read all events.
@@ -161,7 +152,6 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
         [found ? 'encrypted' : 'clear']: [one],
         checkEpoch,
       })
-      if (found) warnOfLoosened(one)
     } catch (error) {
       if (session.closed) task.stop()
       else if (isUnchecked(one)) throw error

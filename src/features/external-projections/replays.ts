@@ -2,7 +2,6 @@
 // entities, rebuilds the tables, or records that they are stale. A replay can be repeated, so only the last
 // transaction moves the marks.
 
-import { warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import { eventRequest } from '../../log/read/event-request.js'
 import { countMissed } from '../../log/read/missed.js'
@@ -176,18 +175,13 @@ export class Replays {
 
   /** Rebuilds the tables, and returns true, unless that would destroy rows which the program wants to keep. */
   async #rebuild(): Promise<boolean> {
-    const { name, remove, filters, partial } = this.#definition
+    const { remove, filters, partial } = this.#definition
     const isWanted = remove === 'rebuild'
     // An upgrade must not empty tables because of deletions that their program may have handled by itself.
     if (remove === 'never' || (!isWanted && isFromBeforeMarks(this.#tables.marks))) return false
     const mayLack = isWanted && partial
     if (!mayLack && (await countMissed(this.#context.session, filters, {})) > 0) return false
     await this.#tables.rebuild()
-    if (!isWanted)
-      warn(
-        'TETRALOG_PROJECTION_REBUILT',
-        `The tables of '${name}' are rebuilt, because the store cannot name the entities whose events have changed. That happens after a restore, or a very large deletion.`,
-      )
     return true
   }
 

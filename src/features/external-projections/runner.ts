@@ -150,7 +150,7 @@ export class Runner implements LeaseHolder {
     const { pending } = this.#tables
     if (pending === undefined || now() - pending.since < TIMEOUTS.longWait) return undefined
     const cause = pending.hasBegunWork
-      ? 'Its transaction is still running: look for a slow statement or a lock.'
+      ? 'Its transaction is still running: look for a slow statement or a lock, and check that reset() and apply() run every statement on their first argument.'
       : 'Check that the database answers, and that the pool has a free connection: a request that holds one while it awaits upTo() can keep the projection from getting any.'
     return `The projection '${this.#definition.name}' has waited for its database for over ${TIMEOUTS.longWait / 1000} seconds. ${cause}`
   }
@@ -286,14 +286,10 @@ export class Runner implements LeaseHolder {
       await this.#replays.check(lease)
       this.#mustCheck = false
     } catch (error) {
-      const { name, rebuildAfterRestore } = this.#definition
+      const { rebuildAfterRestore } = this.#definition
       const isLost = hasCode(error, 'ERR_CHECKPOINT_DIVERGED') && !isLogReplaced(error)
       if (!rebuildAfterRestore || !isLost) throw error
       await this.#tables.rebuild()
-      warn(
-        'TETRALOG_PROJECTION_REBUILT',
-        `The tables of '${name}' had events that the store has lost in a restore, so they are rebuilt.`,
-      )
     }
     return !this.#mustCheck
   }

@@ -207,7 +207,7 @@ export class ProjectionRegistry {
           await this.records.erase(key, record, widenFilters(projection.filters, erased))
           continue
         }
-        terms.keep(`the projection '${name}'`, erased)
+        terms.keep({ kind: 'projection', name }, erased)
         for (const member of ['hidden', 'missing'] as const)
           await this.#eraseEntity(key, member, projection[member]?.entity ?? '')
       }

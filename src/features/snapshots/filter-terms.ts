@@ -5,14 +5,13 @@
 
 import { hash } from 'node:crypto'
 import { isRecord } from '../../base/describe.js'
-import { warn } from '../../base/warnings.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import { removalNote } from '../../log/removal-mark.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import type { StateLog } from '../../log/state/state-log.js'
-import type { JsonMatch, Pattern } from '../../types/index.js'
+import type { JsonMatch, KeptFilter, Pattern } from '../../types/index.js'
 import { isOutdated } from './outdated.js'
 
 /** One name, tag or value of a filter, expressed as a filter that matches only on it. */
@@ -125,6 +124,7 @@ const PROGRESS = 'erasedTerms'
 
 /** Decides, for one compaction, which terms of stored filters must be erased. */
 export class FilterTerms {
+  readonly keptFilters: KeptFilter[] = []
   readonly #session: Session
   readonly #state: StateLog
   readonly #isVisible = new Map<string, Promise<boolean>>()
@@ -160,15 +160,10 @@ export class FilterTerms {
     return erased
   }
 
-  /** Records that terms must stay until a later compaction, because their filter is in use. Warns the first time. */
-  keep(owner: string, terms: readonly Term[]): void {
+  /** Records that terms must stay until a later compaction, because their filter is in use. */
+  keep(owner: KeptFilter, terms: readonly Term[]): void {
     for (const term of terms) this.#kept.add(keyOf(term))
-    const isNew = (term: Term) => isLiteral(term) && !this.#before?.kept.includes(keyOf(term))
-    if (!terms.some(isNew)) return
-    warn(
-      'TETRALOG_FILTER_KEPT',
-      `The filter of ${owner} has a name, tag or value that only deleted events may have had, so that stays in state/. To erase it, close or delete ${owner}, and compact again.`,
-    )
+    if (terms.some(isLiteral)) this.keptFilters.push(owner)
   }
 
   /** Records that all stored filters were checked against the deletions up to an epoch. */

@@ -50,7 +50,7 @@ import { isOutdated } from './outdated.js'
 import { removalRecord } from './removals.js'
 import { keepsStored, refusingIneffective } from './replacing.js'
 import { leastSerialisedBytes } from './size.js'
-import { mayHoldExpired, warnOfLeftOut } from './unreadable.js'
+import { mayHoldExpired } from './unreadable.js'
 
 interface SnapshotContext extends WriterContext {
   readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
@@ -109,7 +109,6 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         // A fold's encrypted state is of no use to this call, on any runtime.
         if (isEncryptedSnapshot(key)) continue
         await refuseIfNeeded(context, of, key, value)
-        warnOfLeftOut(unreadableState(key, value))
       }
       return undefined
     },
@@ -119,11 +118,8 @@ export function snapshotsOf(context: StoreContext): Snapshots {
       const { name } = selectionOf(options)
       return new Listing(`snapshots of ${wanted ?? 'all entities'}`, async function* () {
         let last = ''
-        for await (const { head, value, name: key } of entries(log, wanted, name)) {
-          if (head === undefined) {
-            warnOfLeftOut(unreadableState(key, value))
-            continue
-          }
+        for await (const { head, name: key } of entries(log, wanted, name)) {
+          if (head === undefined) continue
           const of = entityOfState(key) as string
           // The same snapshot may be stored twice: as the newest state, and under its version.
           const identity = keptName(keyOfEntity(of, head.name), head.version)

@@ -3,7 +3,6 @@
 // it reject with an error that names the runtime.
 
 import { stateUnreadable, type TetralogError } from '../../base/errors.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { querySpec } from '../../log/read/spec.js'
 import {
@@ -78,13 +77,4 @@ export function explainUnreadable(
   return state !== undefined && hidden.code === 'ERR_HISTORY_HIDDEN'
     ? stateUnreadable(state, hidden.entity, hidden.version)
     : hidden
-}
-
-/** Warns that a result leaves out a state. Its entity is not named, because that may be personal data. */
-export function warnOfLeftOut({ name, runtime }: UnreadableState): void {
-  if (!isFirstWarning('unreadable state', name)) return
-  warn(
-    'TETRALOG_STATE_UNREADABLE',
-    `A saved state of '${name}' is left out, because ${runtime} has saved it in a format that this runtime cannot read. Use that runtime to load it.`,
-  )
 }

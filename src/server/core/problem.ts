@@ -83,7 +83,7 @@ const httpNameOf = (argument: string): string => argument.replace(/^(?:options|f
 export function httpErrorOf(error: unknown, method: string): HttpError {
   if (error instanceof HttpError) return error
   if (!(error instanceof TetralogError)) {
-    warn('TETRALOG_SERVER_FAILED', `A request failed: ${(error as Error)?.stack ?? error}`)
+    warn('TETRALOG_BUG', `A request failed: ${(error as Error)?.stack ?? error}`)
     const detail = 'The server failed unexpectedly: see its standard error for the cause.'
     return new HttpError(500, 'ERR_INTERNAL', detail, {
       written: method === 'GET' || method === 'HEAD' ? false : 'unknown',

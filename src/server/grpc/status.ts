@@ -73,7 +73,7 @@ export function grpcErrorOf(error: unknown): GrpcError {
     )
   }
   warn(
-    'TETRALOG_CALL_FAILED',
+    'TETRALOG_BUG',
     `A gRPC call failed: ${error instanceof Error ? error.stack : String(error)}`,
   )
   return new GrpcError(

@@ -186,6 +186,7 @@ export const DELETION_ROUTES: readonly Route[] = [
           'journalUntil?': about(TEXT, 'The time until which the journal keeps purged data.'),
           'filesLeft?': COUNT,
           'unreadableStates?': listOf(objectOf({ name: TEXT, 'entity?': TEXT, runtime: TEXT })),
+          'keptFilters?': listOf(objectOf({ kind: TEXT, name: TEXT })),
         }),
       ),
     },

@@ -1,14 +1,13 @@
 // Tracks the asynchronous handlers that are still running, so that closing can wait for them or abort them.
 
 import { FOREVER_MS } from '../../../base/loop/alive.js'
-import { type Time, type Timer, within } from '../../../base/loop/time.js'
+import { within } from '../../../base/loop/time.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
-import { isFirstWarning, warn } from '../../../base/warnings.js'
-import { currentDelivery, type EventDelivery } from './delivery.js'
+import { warn } from '../../../base/warnings.js'
+import type { EventDelivery } from './delivery.js'
 
 /** A handler that outlasts a whole period of this length probably hangs. */
 const HUNG_MS = 15 * 60_000
-const LONG_WAIT_MS = 10_000
 
 export class RunningHandlers {
   readonly #consumer: string
@@ -56,30 +55,10 @@ export class RunningHandlers {
   }
 
   /**
-   * Warns if `upTo()` is still waiting for the same handler after 10 seconds. Cancel the returned timer when `upTo()`
-   * ends. The handler may be awaiting that very call, which is a deadlock. That cannot be detected with certainty, so
-   * the call is not rejected.
-   */
-  warnOfLongWait(upTo: number, time: Time): Timer {
-    const awaited = [...this.#running].filter(({ position }) => position <= upTo)
-    const timer = time.after(LONG_WAIT_MS, () => {
-      const slow = awaited.find((delivery) => this.#running.has(delivery))
-      if (slow === undefined || !isFirstWarning('slow handler')) return
-      warn(
-        'TETRALOG_LONG_WAIT',
-        `upTo() of the consumer '${this.#consumer}' has waited 10 seconds for the handler of the event at position ${slow.position}. If that handler is itself awaiting upTo(), this is a deadlock.`,
-      )
-    })
-    timer.unref()
-    return timer
-  }
-
-  /**
    * Waits for the running handlers, and aborts the signals of those that take longer than `limitMs`. The limit uses
    * real time, because a test may never advance its manual clock. Of several calls, the earliest deadline applies.
    */
   async drain(limitMs: number, reason: unknown): Promise<void> {
-    const caller = currentDelivery()
     // If a handler made this call, it is added to `#running` only once it has returned its promise.
     await undefined
     if (this.#running.size > 0) {
@@ -92,17 +71,6 @@ export class RunningHandlers {
     this.#running.clear()
     this.#onIdle?.()
     clearTimeout(this.#watchdog)
-    for (const delivery of left) {
-      delivery.abort(reason)
-      if (delivery === caller) warnOfOwnClose(this.#consumer, delivery.position)
-    }
+    for (const delivery of left) delivery.abort(reason)
   }
-}
-
-/** Warns about a handler that started the closing and then outlasted it, probably because it awaited the closing. */
-function warnOfOwnClose(consumer: string, position: number): void {
-  warn(
-    'TETRALOG_CLOSED_BY_HANDLER',
-    `A handler of the consumer '${consumer}' closed the consumer or the store, and did not end in time, so the event at position ${position} will be delivered again. Closing the store waits for handlers, so do not await it inside one.`,
-  )
 }

@@ -4,12 +4,10 @@
 // version moves the checkpoint past `refunded` events. When the new version takes over, it finds those events and adds
 // them as waiting keys. The checkpoint never moves back, and ordering and retries work as usual.
 
-import { warn } from '../../../base/warnings.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import { LogQuery } from '../../../log/read/query.js'
 import { checkpointBefore } from '../../../log/subscribe/follower.js'
 import type { RecordedEvent } from '../../../types/index.js'
-import { GET_CONSUMER } from '../calls.js'
 import type { Job } from '../job.js'
 import { startOfNew } from '../omissions.js'
 import { refuseWithoutDue } from '../run/regrouping.js'
@@ -43,7 +41,7 @@ export async function beginStandby(
   position: number | undefined,
   isNew: boolean,
 ): Promise<Standby> {
-  const { context, name, filters, owner } = job
+  const { context, name, filters } = job
   const record = await readRecord(context.state, name).catch(() => null)
   if (!record) {
     const start = isNew && record === undefined ? startOfNew(name, job.start) : job.start
@@ -52,24 +50,12 @@ export async function beginStandby(
     return { since: undefined, after }
   }
   if (isNew) refuseWithoutDue(name, record, job.options)
-  const { since, owner: running } = record
-  const isOwnProcess = running?.startedAt === owner.startedAt && running?.pid === owner.pid
-  if (isOwnProcess && running.holding !== owner.holding) await warnOfOwnProcess(job)
+  const { since } = record
   const after = Math.min(positionOf(record.after), position ?? Number.POSITIVE_INFINITY)
   const waits = filtersIdOf(filters)
   if (waits === filtersIdOf(record.filters)) return { since, after }
   if (isNew) await refuseSkipping(job, record, await readHandover(context.state, name, since))
   return { since, after, noted: sendNote(context, name, since, { waits, after }) }
-}
-
-/** A restored record can name an owner that has long ended, so this asks whether the consumer is really running. */
-async function warnOfOwnProcess({ context, name }: Job): Promise<void> {
-  const info = await context.writer.call(GET_CONSUMER, name).catch(() => undefined)
-  if (!info?.running) return
-  warn(
-    'TETRALOG_CONSUMER_TWICE',
-    `The consumer '${name}' is already running in this process, with another Store, so this handler is on standby. After a hot reload, reuse the earlier Store, and close its consumer first.`,
-  )
 }
 
 /** Returns a record's filters, with the position up to which they are done. That is before any unfinished backfill. */

@@ -308,18 +308,13 @@ export class Worker implements Consumer {
 
   async #upTo(position: number, signal: AbortSignal): Promise<void> {
     const { context, name } = this.#job
-    const warning = this.#handlers.warnOfLongWait(position, context.time)
-    try {
-      signal.throwIfAborted()
-      while (!(await context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
-        await wait(20)
-      if (!this.active) return
-      // After this, the worker's listeners have been called, and `position` is up to date.
-      await this.#leases.flushed()
-      this.#status = await context.writer.call(SETTLE, { name, entries: [] })
-    } finally {
-      warning.cancel()
-    }
+    signal.throwIfAborted()
+    while (!(await context.writer.call(AWAIT_CONSUMER, { name, position }, { signal })))
+      await wait(20)
+    if (!this.active) return
+    // After this, the worker's listeners have been called, and `position` is up to date.
+    await this.#leases.flushed()
+    this.#status = await context.writer.call(SETTLE, { name, entries: [] })
   }
 
   ref(): this {

@@ -151,22 +151,17 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   /** `upTo()` for a caller in this process, which can stop waiting. */
   async reach(position: number, signal: AbortSignal | undefined): Promise<void> {
-    const { schedule, name, context } = this.state
+    const { schedule, name } = this.state
     const timers = this.timers
     if (timers) await this.#readTo(position)
     const now = timers ? await timers.writerTime() : 0
     if (this.#ending !== undefined) throw consumerClosed(name)
     const isDone = (): boolean => schedule.isDone(position) && (timers?.areDoneBy(now) ?? true)
     if (isDone()) return
-    const warning = this.delivery.handlers?.warnOfLongWait(position, context.time)
-    try {
-      const done = this.#until(isDone, signal)
-      // A timer is due when the clock says so, even if its alarm has not fired yet.
-      if (timers) this.#wake()
-      await done
-    } finally {
-      warning?.cancel()
-    }
+    const done = this.#until(isDone, signal)
+    // A timer is due when the clock says so, even if its alarm has not fired yet.
+    if (timers) this.#wake()
+    await done
     await this.delivery.saving
   }
 
