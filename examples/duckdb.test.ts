@@ -3,9 +3,10 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { generateKey, Store } from 'tetralog'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { hasTools, toolModule } from '../__test__/helpers/tools.js'
+import { uncheckedJson } from '../__test__/helpers/unreadable.js'
+import { generateKey, Store } from '../index.js'
 
 type Row = Record<string, unknown>
 
@@ -48,7 +49,7 @@ async function exportInto(folder: string): Promise<void> {
     { entity: 'posts', fact: 'posted', ...json('{"author":18446744073709551615}') },
     { ...attached, payload: 'Grüße, "Ada"\n' },
     { ...attached, payload: Buffer.from([0, 255]), clock: Buffer.from([1]) },
-    { ...attached, payload: Buffer.from([254]), contentType: 'application/json' },
+    { ...attached, ...uncheckedJson(Buffer.from([254])) },
     { ...attached, payload: { base64: 'AA==' }, metadata: { base64: 'AA==' } },
     { entity: 'customer:1', fact: 'registered', payload: { plan: 'pro', name: 'Ada' } },
     { entity: 'customer:2', fact: 'registered', payload: { plan: 'pro', name: 'Bob' } },

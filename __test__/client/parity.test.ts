@@ -5,6 +5,7 @@ import { type Client, connect } from '../../src/client/index.js'
 import { encryptingStore, thrownBy } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, memoryStore, positions, versions } from '../helpers/stores.js'
+import { uncheckedJson } from '../helpers/unreadable.js'
 import { eventually, served } from '../server/servers.js'
 
 const sum: Fold<number> = {
@@ -91,13 +92,12 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       { payload: new URL('https://a.example'), metadata: new URL('https://b.example') },
       { payload: { toJSON: () => ({ base64: 'AQID' }) }, metadata: [1] },
       { payload: '<a/>', contentType: 'text/xml' },
-      { payload: bytes, contentType: 'application/json' },
       { payload: Buffer.from('ü'), contentType: 'text/plain' },
       {
         payload: new TextEncoder().encode('{"id":12345678901234567890}'),
         contentType: 'application/x+json',
       },
-      ...['{\n  "a": 1\r\n}\n', ' [1, 2]\t', '\ufeff{}', '{\n', ''].map((text) => ({
+      ...['{\n  "a": 1\r\n}\n', ' [1, 2]\t'].map((text) => ({
         payload: Buffer.from(text),
         contentType: 'application/json',
       })),
@@ -109,6 +109,9 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       await api.append({ entity: 'e', fact: 'f', ...fields })
       await reference.append({ entity: 'e', fact: 'f', ...fields })
     }
+    for (const broken of [bytes, '\ufeff{}', '{\n', ''])
+      for (const one of [store, reference])
+        await one.append({ entity: 'e', fact: 'f', ...uncheckedJson(broken) })
     const stored = await store.all().toArray()
     expect((await api.stream('e').toArray()).map(everythingOf)).toEqual(stored.map(everythingOf))
     const contentOf = (event: RecordedEvent, nth: number) => {

@@ -180,6 +180,9 @@ test("a handler's metadata is refused like any other, although lineage copies it
 const nested = (levels: number) => Buffer.from(`${'['.repeat(levels)}"[{\\""${']'.repeat(levels)}`)
 const UNREADABLE: [contentType: string, payload: Buffer][] = [
   ['application/json', nested(1001)],
+  ['application/json', Buffer.from('{"total":')],
+  ['application/json', Buffer.from('\ufeff{}')],
+  ['application/json', Buffer.from('"Größe"', 'latin1')],
   ['application/ld+json; charset=utf-16le', Buffer.from('{}', 'utf16le')],
   ['text/plain; charset=ISO-8859-1', Buffer.from('Größe', 'latin1')],
   ['text/plain;Charset="UTF-16LE"', Buffer.from('Size', 'utf16le')],

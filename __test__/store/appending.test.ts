@@ -12,6 +12,7 @@ import {
   temporaryFolder,
   testWithFiles,
 } from '../helpers/stores.js'
+import { uncheckedJson } from '../helpers/unreadable.js'
 
 const MIB = 1024 * 1024
 
@@ -246,10 +247,7 @@ onEachBackend((make) => {
       const store = await make()
       const png = await roundTrip(store, { payload: Uint8Array.of(1), contentType: 'image/png' })
       expect(png.payload).toEqual(Uint8Array.of(1))
-      const wrong = await roundTrip(store, {
-        payload: Uint8Array.of(0x7b),
-        contentType: 'application/json',
-      })
+      const wrong = await roundTrip(store, uncheckedJson('{'))
       expect(() => wrong.payload).toThrow(
         expect.objectContaining({ code: 'ERR_PAYLOAD_DECODE', position: wrong.position }),
       )

@@ -18,6 +18,7 @@ import {
   temporaryFolder,
   testOfWriter,
 } from '../helpers/stores.js'
+import { uncheckedJson } from '../helpers/unreadable.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -149,8 +150,7 @@ onEachBackend((make) => {
         forms.flatMap((form) =>
           texts.map((text) => ({
             ...EVENT,
-            contentType,
-            payload: Buffer.from(form.replaceAll('#', text)),
+            ...uncheckedJson(form.replaceAll('#', text), contentType),
           })),
         )
       const [first, wanted] = [(await store.head()) + 1, eventsOf(matching)]

@@ -7,6 +7,7 @@ import { matchesJson } from '../helpers/json-match.js'
 import { rejected } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, onEachBackend, positions } from '../helpers/stores.js'
+import { uncheckedJson } from '../helpers/unreadable.js'
 
 const JSON_TYPE = 'application/json'
 
@@ -21,8 +22,7 @@ function matchesText(text: string, wanted: JsonMatch): boolean {
 const raw = (text: string | Uint8Array, contentType = JSON_TYPE): NewEvent => ({
   entity: 'e',
   fact: 'f',
-  contentType,
-  payload: typeof text === 'string' ? Buffer.from(text) : text,
+  ...uncheckedJson(text, contentType),
 })
 
 // Few keys and values, so that many of them are equal, in all ways of writing them.

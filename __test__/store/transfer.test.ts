@@ -39,14 +39,13 @@ const bytes = fc.uint8Array({ maxLength: 20 })
 const content = fc.oneof(
   fc.record({}),
   fc.record({ payload: fc.oneof(json, fc.string(), bytes, fc.constant({ base64: 'AAAA' })) }),
-  // Bytes that may not be what their type says. Those that are JSON may lose spaces.
   fc.record({ payload: bytes, contentType: fc.constant('image/png') }),
   fc.record({
     payload: fc.string().map((text) => Buffer.from(text)),
     contentType: fc.constant('text/csv'),
   }),
   fc.record({
-    payload: bytes.filter((given) => !given.some((byte) => byte <= 0x20)),
+    payload: json.map((value) => Buffer.from(JSON.stringify(value))),
     contentType: fc.constant('application/json'),
   }),
 )

@@ -2,6 +2,7 @@ import { getEventListeners } from 'node:events'
 import { expect, test } from 'vitest'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, openStore, positions, temporaryFolder } from '../helpers/stores.js'
+import { uncheckedJson } from '../helpers/unreadable.js'
 
 test('names that no event can have are refused where they are literal, and match nothing in filters', async () => {
   const store = await memoryStore()
@@ -97,7 +98,7 @@ test('a hundred reads at once do not disturb each other, nor the writer', async 
 test('a JSON payload is decoded the same whatever else its read returns', async () => {
   const store = await memoryStore()
   const json = (entity: string, bytes: Uint8Array) =>
-    store.append({ entity, fact: 'f', contentType: 'application/json', payload: bytes })
+    store.append({ entity, fact: 'f', ...uncheckedJson(bytes) })
   const texts = ['{"a":"plain text"}', '"\\u00fc"', '7', '{"a":"Grüße 🎉"}', '[null]']
   for (const text of texts) await json('a', Buffer.from(text))
   for (let from = 0; from < texts.length; from++) {

@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { eventTextsOf } from '../../src/features/transfer/event-texts.js'
-import { findMistake, isJson, JsonScanner } from '../../src/features/transfer/json-scanner.js'
 import { withoutSpaces } from '../../src/features/transfer/json-text.js'
 import { respelled } from '../../src/features/transfer/respelling.js'
+import { findMistake, isJson, JsonScanner } from '../../src/log/codec/json-scanner.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { cases } from '../helpers/seeded.js'
 

@@ -6,8 +6,10 @@ import { stringifyJson } from '../../base/platform.js'
 import { nsOfClock } from '../../base/validate/clock.js'
 import { isoTime } from '../../base/validate/time.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
+import { InputError, tooDeep } from '../../log/codec/input-error.js'
 import { JsonText } from '../../log/codec/json.js'
 import { eachMember } from '../../log/codec/json-members.js'
+import { isJson as isValidJson } from '../../log/codec/json-scanner.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
@@ -26,8 +28,7 @@ import {
   textOf,
   typeOfCopy,
 } from './format.js'
-import { isJson as isValidJson } from './json-scanner.js'
-import { InputError, inOneLine, memberTexts, tooDeep } from './json-text.js'
+import { inOneLine, memberTexts } from './json-text.js'
 
 /** The attributes that mean the same for every producer. */
 const STANDARD_ATTRIBUTES = [

@@ -1,7 +1,9 @@
 // Splits the bytes of a file into the texts of its events, which are consecutive JSON objects. An object may take one
 // line, span several or share one, and arrays may enclose them.
-import { findMistake, isOfWord, JsonScanner } from './json-scanner.js'
-import { InputError, offsetOfMember } from './json-text.js'
+
+import { InputError } from '../../log/codec/input-error.js'
+import { findMistake, isOfWord, JsonScanner } from '../../log/codec/json-scanner.js'
+import { offsetOfMember } from './json-text.js'
 import { UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */

@@ -5,12 +5,12 @@ import { fromNative, hasCode, TetralogError, withArgumentNamed } from '../../bas
 import { within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { ExportedPayload } from '../../log/append/payload-schemas.js'
+import { InputError } from '../../log/codec/input-error.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvent } from '../../log/read/single-events.js'
 import type { ImportOrigin } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
-import { InputError } from './json-text.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096

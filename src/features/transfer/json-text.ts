@@ -1,23 +1,7 @@
 // Helpers for JSON as text. Payloads and metadata pass between files and the store as text, because numbers with many
 // digits would not survive `JSON.parse()`.
-import {
-  BACKSLASH,
-  eachMember,
-  endOfString,
-  MAX_DEPTH,
-  QUOTE,
-} from '../../log/codec/json-members.js'
-
-/** An error in the text of an event. */
-export class InputError extends Error {
-  /** Its offset, or the name of the invalid member. */
-  readonly at: number | string
-
-  constructor(message: string, at: number | string = 0) {
-    super(message)
-    this.at = at
-  }
-}
+import { tooDeep } from '../../log/codec/input-error.js'
+import { BACKSLASH, eachMember, endOfString, QUOTE } from '../../log/codec/json-members.js'
 
 /** Returns JSON as one line. White space is removed only if the text has line breaks. */
 export function inOneLine(json: string): string {
@@ -79,8 +63,4 @@ export function offsetOfMember(json: string, member: string): number {
     if (name === member) offset = at
   })
   return offset
-}
-
-export function tooDeep(offset: number): InputError {
-  return new InputError(`a value is nested more than ${MAX_DEPTH} levels deep`, offset)
 }

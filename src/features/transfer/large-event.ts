@@ -1,10 +1,11 @@
 // Measures a large event of an import before it is parsed, because parsed JSON can take thirty times the memory of its text.
 import { limitExceeded, PAYLOAD_MAX_BYTES, withArgumentNamed } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
+import { InputError } from '../../log/codec/input-error.js'
 import { BACKSLASH } from '../../log/codec/json-members.js'
+import { JsonScanner, type Member } from '../../log/codec/json-scanner.js'
 import { UNPARSED } from './content-id.js'
-import { JsonScanner, type Member } from './json-scanner.js'
-import { InputError, removeSpaces } from './json-text.js'
+import { removeSpaces } from './json-text.js'
 
 export const LARGE_EVENT_BYTES = 1024 * 1024
 

@@ -6,6 +6,7 @@ import { isUint8 } from '../../base/validate/bytes.js'
 import { clockBytes, nsOfClock } from '../../base/validate/clock.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { NS_PER_MS } from '../../base/validate/time.js'
+import { InputError } from '../../log/codec/input-error.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
@@ -25,7 +26,7 @@ import {
   textOf,
   typeOfCopy,
 } from './format.js'
-import { InputError, inOneLine, memberTexts } from './json-text.js'
+import { inOneLine, memberTexts } from './json-text.js'
 
 /** The members that an import keeps. */
 const IMPORTED_MEMBERS = [

@@ -2,7 +2,7 @@
 // result, so it must never change.
 import { invariant } from '../../base/invariant.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
-import { JsonScanner } from './json-scanner.js'
+import { JsonScanner } from '../../log/codec/json-scanner.js'
 
 /** Matches the most common words, which have only one spelling. */
 const PLAIN_WORD = /^(?:0|-?[1-9]\d{0,14}|true|false|null)$/

@@ -2,13 +2,13 @@
 
 import { stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
+import type { InputError } from '../../log/codec/input-error.js'
 import {
   type EventText,
   eventTextsOf,
   type ImportOrigin,
   LocatedInputError,
 } from './event-texts.js'
-import type { InputError } from './json-text.js'
 import type { ProgressReport } from './progress.js'
 import { textOf, UnreadableInput } from './text.js'
 

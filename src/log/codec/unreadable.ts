@@ -3,12 +3,24 @@ import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import { charsetOf } from '../../base/decoding.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
-import { BACKSLASH, MAX_DEPTH, QUOTE } from './json-members.js'
+import { MAX_DEPTH } from './json-members.js'
+import { isJson, isTooDeep } from './json-scanner.js'
 
-const OPEN_LIST = 0x5b
-const CLOSE_LIST = 0x5d
-const OPEN_OBJECT = 0x7b
-const CLOSE_OBJECT = 0x7d
+/** Spares the payloads that a server has examined a second scan. */
+const knownJson = new WeakSet<Uint8Array>()
+
+/** Lets bytes pass as JSON. They must not be changed afterwards. */
+export function knownAsJson<B extends Uint8Array>(bytes: B): B {
+  knownJson.add(bytes)
+  return bytes
+}
+
+const bufferOf = (bytes: Uint8Array): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+
+/** Whether bytes can be read back as JSON. */
+export const hasJson = (bytes: Uint8Array): boolean =>
+  bytes.length > 0 && isUtf8(bytes) && isJson(bufferOf(bytes))
 
 /** Says why bytes cannot be the payload of a content type. `kind` is that of the type. */
 export function whyUnreadable(
@@ -20,11 +32,15 @@ export function whyUnreadable(
   const charset = charsetOf(contentType)
   if (charset !== undefined && charset !== 'utf-8' && !isSameInUtf8(bytes, charset))
     return `is in the charset ${charset}, but the store reads text as UTF-8: convert it to that, or use the content type 'application/octet-stream'`
-  if (kind === PAYLOAD_KIND.text && !isUtf8(bytes))
+  if (knownJson.has(bytes)) return undefined
+  if (!isUtf8(bytes))
     return "is not text in UTF-8: convert it to that, or use the content type 'application/octet-stream'"
-  if (kind === PAYLOAD_KIND.json && isTooDeep(bytes))
-    return `is nested more than ${MAX_DEPTH} levels deep: to store it as bytes, use the content type 'application/octet-stream'`
-  return undefined
+  if (kind === PAYLOAD_KIND.text || isJson(bufferOf(bytes))) return undefined
+  // The mistake is not quoted, because the payload may be personal.
+  const problem = isTooDeep(bytes)
+    ? `is nested more than ${MAX_DEPTH} levels deep`
+    : 'is not valid JSON, or begins with a byte-order mark'
+  return `${problem}: to store it as bytes, use the content type 'application/octet-stream'`
 }
 
 function isSameInUtf8(bytes: Uint8Array, charset: string): boolean {
@@ -36,28 +52,4 @@ function isSameInUtf8(bytes: Uint8Array, charset: string): boolean {
     // The charset is unknown, or the bytes are invalid in one of the two.
     return false
   }
-}
-
-/** Whether JSON is nested beyond the limit. */
-export function isTooDeep(json: Uint8Array): boolean {
-  if (json.length <= 2 * MAX_DEPTH || !hasManyBrackets(json)) return false
-  let depth = 0
-  for (let at = 0; at < json.length; at++) {
-    const byte = json[at]
-    if (byte === QUOTE) {
-      for (at++; at < json.length && json[at] !== QUOTE; at++) if (json[at] === BACKSLASH) at++
-    } else if (byte === CLOSE_LIST || byte === CLOSE_OBJECT) depth--
-    else if ((byte === OPEN_LIST || byte === OPEN_OBJECT) && ++depth > MAX_DEPTH) return true
-  }
-  return false
-}
-
-/** Spares most payloads the walk through their bytes, because a native search is many times faster. */
-function hasManyBrackets(json: Uint8Array): boolean {
-  const bytes = Buffer.from(json.buffer, json.byteOffset, json.length)
-  let count = 0
-  for (const bracket of [OPEN_LIST, OPEN_OBJECT])
-    for (let at = bytes.indexOf(bracket); at >= 0; at = bytes.indexOf(bracket, at + 1))
-      if (++count > MAX_DEPTH) return true
-  return false
 }

@@ -1,9 +1,8 @@
 // EventfoldDB's Append call.
 
-import { isUtf8 } from 'node:buffer'
 import { TetralogError } from '../../base/errors.js'
-import { isJson } from '../../features/transfer/json-scanner.js'
 import { JsonText } from '../../log/codec/json.js'
+import { hasJson, knownAsJson } from '../../log/codec/unreadable.js'
 import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { appendByIds, indexOfUnsetId } from '../core/repetition.js'
@@ -124,16 +123,15 @@ async function earlierReceipt(
 
 /** Payload and metadata keep their exact bytes. Valid JSON is marked as JSON, so that filters and other readers can use it. */
 function newEvent(entity: string, { id, type, metadata, payload }: EventfoldEvent): NewEvent {
+  const isJson = hasJson(payload)
   return {
     entity,
     id,
     fact: type,
-    payload: unlessEmpty(payload),
-    contentType: hasJson(payload) ? 'application/json' : undefined,
+    payload: isJson ? knownAsJson(payload) : unlessEmpty(payload),
+    contentType: isJson ? 'application/json' : undefined,
     metadata: hasJson(metadata) ? new JsonText(metadata.toString()) : unlessEmpty(metadata),
   }
 }
 
 const unlessEmpty = (bytes: Buffer): Buffer | undefined => (bytes.length > 0 ? bytes : undefined)
-
-const hasJson = (bytes: Buffer): boolean => bytes.length > 0 && isUtf8(bytes) && isJson(bytes)

@@ -9,9 +9,9 @@ import {
   eventTextsOf,
   LocatedInputError,
 } from '../../features/transfer/event-texts.js'
-import { InputError } from '../../features/transfer/json-text.js'
 import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjson.js'
 import { parseExact } from '../../log/codec/exact-numbers.js'
+import { InputError } from '../../log/codec/input-error.js'
 import type { NewEvent } from '../../types/index.js'
 import { readText, slicesOf } from './body-text.js'
 import { conditionsOf } from './conditions.js'

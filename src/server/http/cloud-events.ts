@@ -6,10 +6,11 @@ import { invalidArgument, limitExceeded } from '../../base/errors.js'
 import type { TurnOwner } from '../../base/loop/turn-budget.js'
 import { attributesOf, readCloudEvent } from '../../features/transfer/cloud-events.js'
 import type { ImportedEvent } from '../../features/transfer/format.js'
-import { JsonScanner } from '../../features/transfer/json-scanner.js'
-import { InputError } from '../../features/transfer/json-text.js'
+import { InputError } from '../../log/codec/input-error.js'
 import { JsonText } from '../../log/codec/json.js'
-import { JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { MAX_DEPTH } from '../../log/codec/json-members.js'
+import { isTooDeep, JsonScanner } from '../../log/codec/json-scanner.js'
+import { kindOf } from '../../log/codec/payload.js'
 import { whyUnreadable } from '../../log/codec/unreadable.js'
 import { storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
@@ -98,10 +99,13 @@ async function readBinary({ headers, turns }: HttpExchange, body: Buffer): Promi
 
 async function payloadOf(body: Buffer, contentType: string, owner: TurnOwner): Promise<unknown> {
   const kind = kindOf(contentType)
+  if (kind !== PAYLOAD_KIND.json) {
+    const problem = whyUnreadable(body, contentType, kind)
+    if (problem !== undefined) throw invalidArgument('body', problem)
+    return kind === PAYLOAD_KIND.text ? body.toString() : body
+  }
+  if (isTooDeep(body)) throw invalidArgument('body', `is nested more than ${MAX_DEPTH} levels deep`)
   // JSON has no other charset than UTF-8, whatever its label says.
-  const problem = whyUnreadable(body, kind === PAYLOAD_KIND.json ? JSON_TYPE : contentType, kind)
-  if (problem !== undefined) throw invalidArgument('body', problem)
-  if (kind !== PAYLOAD_KIND.json) return kind === PAYLOAD_KIND.text ? body.toString() : body
   if (isUtf8(body) && (await scanInTurns(new JsonScanner(body), owner)))
     return new JsonText(body.toString().trim())
   throw invalidArgument(

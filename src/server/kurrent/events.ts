@@ -1,9 +1,8 @@
 // Converts between KurrentDB's events and the store's. Data and metadata keep their bytes.
-import { isUtf8 } from 'node:buffer'
 import { nsOfClock } from '../../base/validate/clock.js'
-import { isJson } from '../../features/transfer/json-scanner.js'
 import { JsonText } from '../../log/codec/json.js'
 import { BYTES_TYPE, DECLARED_JSON, JSON_TYPE, kindOf } from '../../log/codec/payload.js'
+import { hasJson, knownAsJson } from '../../log/codec/unreadable.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { bareEvent, storedBytes } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
@@ -19,13 +18,12 @@ export const NS_PER_TICK = 100n
 export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 
-const hasJson = (bytes: Uint8Array): boolean =>
-  bytes.length > 0 && isUtf8(bytes) && isJson(asBuffer(bytes))
-
 /** Data may be labelled as JSON although it is not. The Python client uses that label by default. */
 export function contentTypeOf(data: Uint8Array, isCalledJson: boolean): string {
   if (!isCalledJson) return BYTES_TYPE
-  return hasJson(data) ? JSON_TYPE : DECLARED_JSON
+  if (!hasJson(data)) return DECLARED_JSON
+  knownAsJson(data)
+  return JSON_TYPE
 }
 
 export function newEventOf(entity: string, proposed: ProposedEvent): NewEvent {

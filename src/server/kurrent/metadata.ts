@@ -1,7 +1,7 @@
 // Reads stream metadata by KurrentDB's rules. If one known member has the wrong type, KurrentDB ignores all of the metadata, so
 // obeying the rest would hide events that it shows. Numbers are judged by their text: 3600.0 is not an integer there.
 import { parseJson, stringifyJson } from '../../base/platform.js'
-import { JsonScanner } from '../../features/transfer/json-scanner.js'
+import { JsonScanner } from '../../log/codec/json-scanner.js'
 import { asBuffer } from './events.js'
 import { END, INT64_MAX } from './messages/shared.js'
 

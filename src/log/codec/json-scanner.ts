@@ -2,9 +2,8 @@
 // or tokens. For millions of small values, `JSON.parse()` needs seconds and gigabytes. It also rounds numbers, cannot
 // pause, and does not always say where an error is.
 import { stringifyJson } from '../../base/platform.js'
-import { MAX_DEPTH } from '../../log/codec/json-members.js'
-import { isTooDeep } from '../../log/codec/unreadable.js'
-import { InputError, tooDeep } from './json-text.js'
+import { InputError, tooDeep } from './input-error.js'
+import { MAX_DEPTH } from './json-members.js'
 
 const LINE_FEED = 0x0a
 const RETURN = 0x0d
@@ -331,6 +330,30 @@ export const isOfWord = (byte: number): boolean => IS_OF_WORD[byte] === 1
 
 export function isJson(bytes: Buffer): boolean {
   return new JsonScanner(bytes).scan() === true && !isTooDeep(bytes)
+}
+
+/** Whether JSON is nested beyond the limit. */
+export function isTooDeep(json: Uint8Array): boolean {
+  if (json.length <= 2 * MAX_DEPTH || !hasManyBrackets(json)) return false
+  let depth = 0
+  for (let at = 0; at < json.length; at++) {
+    const byte = json[at]
+    if (byte === QUOTE) {
+      for (at++; at < json.length && json[at] !== QUOTE; at++) if (json[at] === BACKSLASH) at++
+    } else if (byte === CLOSE_LIST || byte === CLOSE_OBJECT) depth--
+    else if ((byte === OPEN_LIST || byte === OPEN_OBJECT) && ++depth > MAX_DEPTH) return true
+  }
+  return false
+}
+
+/** Spares most payloads the walk through their bytes, because a native search is many times faster. */
+function hasManyBrackets(json: Uint8Array): boolean {
+  const bytes = Buffer.from(json.buffer, json.byteOffset, json.length)
+  let count = 0
+  for (const bracket of [OPEN_LIST, OPEN_OBJECT])
+    for (let at = bytes.indexOf(bracket); at >= 0; at = bytes.indexOf(bracket, at + 1))
+      if (++count > MAX_DEPTH) return true
+  return false
 }
 
 /** Finds the first error in a text that `JSON.parse()` rejected. */
