@@ -5,7 +5,7 @@
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { StandardSchemaIssue } from '../../types/index.js'
-import { CheckFailure, type Validator, type Verdict } from './validators.js'
+import { CheckFailure, type Validation, type Validator } from './validators.js'
 
 /** The keys that lead from a payload to a member. It is empty if the whole payload is absent. */
 export type MemberKeys = PropertyKey[]
@@ -31,7 +31,7 @@ const isAbsent = (value: unknown): boolean => value === undefined || typeof valu
 
 /** Throws only if the schema is unusable. */
 export function absentMember(validator: Validator, payload: unknown): MemberKeys | undefined {
-  let verdict: Verdict
+  let verdict: Validation
   try {
     verdict = validator.validate(payload)
   } catch (error) {

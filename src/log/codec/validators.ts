@@ -8,17 +8,18 @@ import { isThenable } from '../../base/thenable.js'
 import type { StandardSchemaResult, StandardSchemaV1 } from '../../types/index.js'
 import { memberPath } from './json.js'
 import { partialOutput } from './partial-output.js'
+import { inputGuardOf } from './schema-input.js'
 import { forEachPart } from './schema-parts.js'
 
-export type Verdict = StandardSchemaResult<unknown>
+export type Validation = StandardSchemaResult<unknown>
 
 /** Thrown when a schema's own code has thrown. Every other error of a `Validator` means that the schema is unusable. */
 export class CheckFailure extends Error {}
 
 export interface Validator {
-  validate(value: unknown): Verdict
+  validate(value: unknown): Validation
   /** Returns the output that a schema had built although it found issues, if its library tells. */
-  partialOutput(value: unknown, verdict: Verdict): unknown
+  partialOutput(value: unknown, verdict: Validation): unknown
 }
 
 /** The members of yup and zod that are outside the standard. */
@@ -59,6 +60,7 @@ export function validatorOf(fact: string, given: unknown): Validator {
       'is asynchronous, but schemas also check the events that are read. Remove its asynchronous checks, and make their lookups before the append, as in store.execute(fold, entity, async (state) => { … })',
     )
   if (hasAsyncCheck(schema)) throw asynchronous()
+  const guarded = inputGuardOf(schema)
   const run = (value: unknown): unknown => {
     const result = isYup ? validateYup(schema, value) : standard.validate(value)
     if (!isThenable(result)) return result
@@ -67,17 +69,17 @@ export function validatorOf(fact: string, given: unknown): Validator {
     if (standard.vendor === 'zod') schema.safeParse?.(value)
     return result
   }
-  const validate = (value: unknown): Verdict => {
+  const validate = (value: unknown): Validation => {
     let result: unknown
     try {
-      result = run(value)
+      result = run(guarded(value))
     } catch (cause) {
       if (MET_PROMISE.test(String(Object(cause).message))) throw asynchronous()
       throw new CheckFailure('A schema threw.', { cause })
     }
     if (isThenable(result)) throw asynchronous()
     if (typeof result === 'object' && result !== null)
-      if ((result as Verdict).issues || 'value' in result) return result as Verdict
+      if ((result as Validation).issues || 'value' in result) return result as Validation
     const problem = `returned ${describe(result)}, but a schema must return a value or issues`
     throw invalidArgument(argument, problem)
   }
@@ -89,7 +91,7 @@ export function validatorOf(fact: string, given: unknown): Validator {
   return {
     validate,
     partialOutput: (value, verdict) =>
-      'value' in verdict ? verdict.value : partialOutput(schema, value),
+      'value' in verdict ? verdict.value : partialOutput(schema, guarded(value)),
   }
 }
 
@@ -104,7 +106,7 @@ interface YupError {
 const YUP_STEP = /\[(\d+)\]|\["(.*?)"\]|[^.[]+/g
 
 /** yup's standard `validate()` is always asynchronous, even if no check is. */
-function validateYup(schema: LibrarySchema, value: unknown): Verdict {
+function validateYup(schema: LibrarySchema, value: unknown): Validation {
   try {
     return { value: schema.validateSync?.(value, { abortEarly: false, disableStackTrace: true }) }
   } catch (thrown) {
