@@ -190,6 +190,28 @@ test.each([{ fact: 'paid' }, { payload: { a: 2 } }, { payload: undefined }])(
   },
 )
 
+test.each([
+  [{ clock: '2026-03-01T08:00:00+01:00' }, 'another time'],
+  [{ scope: 'eu' }, 'another scope'],
+  [{ tags: ['vip'] }, 'other tags'],
+])('a row that comes again with %o is refused, unless it is deleted', async (change, problem) => {
+  const [store, other] = [await memoryStore(), { ...ROW, ...change }]
+  for (const lines of [[ROW, other], [other]])
+    await expect(importLines(store, lines)).rejects.toThrow(`the same id, but ${problem}`)
+  await store.delete(ROW.entity)
+  expect(await importLines(store, [other])).toMatchObject({ events: 0, deleted: 1 })
+})
+
+test('a row is skipped if the store has all that it says, or has redacted it', async () => {
+  const store = await memoryStore()
+  const row = { ...ROW, scope: 'eu', tags: ['b', 'a'] }
+  await importLines(store, [row])
+  const less = { ...ROW, clock: undefined, tags: ['a'] }
+  expect(await importLines(store, [row, less])).toEqual({ events: 0, skipped: 2 })
+  await store.redact(ROW.entity, { tags: ['a'] })
+  expect(await importLines(store, [row])).toEqual({ events: 0, skipped: 1 })
+})
+
 test('an event that is delivered twice is skipped quietly', async () => {
   const store = await memoryStore()
   const lines = [ROW, { ...ROW, payload: { b: 2, a: 1 }, metadata: { attempt: 2 } }]

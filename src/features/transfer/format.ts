@@ -37,6 +37,8 @@ export interface ImportedEvent {
   readonly isRedacted?: boolean | undefined
   /** Whether its id is a hash of its content. */
   readonly isIdDerived?: boolean | undefined
+  /** Whether the user has chosen its id and fields. A stored event with that id must then have its time, scope and tags too. */
+  readonly isMapped?: boolean | undefined
   /** If set, a stored event with the same id but another scope or fact counts as a different event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined

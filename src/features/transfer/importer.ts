@@ -2,13 +2,16 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { fromNative, hasCode, TetralogError, withArgumentNamed } from '../../base/errors.js'
+import { isIndexTag } from '../../base/index-tags.js'
 import { within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
 import { ExportedPayload } from '../../log/append/payload-schemas.js'
 import { InputError } from '../../log/codec/input-error.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
+import { readEvents } from '../../log/read/by-position.js'
 import { readEvent } from '../../log/read/single-events.js'
+import type { Bytes } from '../../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
 
@@ -29,8 +32,11 @@ const OTHER = 3
 /** An expected version that no entity has. An append with it can succeed only as a duplicate. */
 const NO_VERSION = Number.MAX_SAFE_INTEGER
 
-const ID_TAKEN =
-  'an event of this entity has the same id, but another fact or payload. Give each event an id of its own, such as the name of its table with the key of its row. To correct an earlier import, import into a new store'
+const idTaken = (difference: string): InputError =>
+  new InputError(
+    `an event of this entity has the same id, but ${difference}. Give each event an id of its own, such as the name of its table with the key of its row. To correct an earlier import, import into a new store`,
+    'id',
+  )
 const NO_IDENTITY =
   'this event has neither an id nor a time, and an earlier import of other events had an identical one at the same index, so it may or may not be stored. Give the events ids or times'
 
@@ -72,7 +78,7 @@ export class Importer {
     const { event, checkpoint } = incoming
     if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint))) return
     const key = `${event.id.toLowerCase()} ${event.entity}`
-    // The store does not check for duplicate ids within one append.
+    // The store refuses an append that has an id twice.
     const same = this.#ids.get(key)
     if (same !== undefined && isSameLine(same, incoming)) return this.#skip(false)
     const isFull = this.#batch.length === BATCH_EVENTS || this.#bytes + origin.size > BATCH_BYTES
@@ -225,13 +231,28 @@ export class Importer {
       const { position } = await this.#store.queue.append(event, { expect: NO_VERSION })
       // An event after the head comes from another process that is importing the same file.
       if (isDoubtful && position <= this.#head) return origin.locate(new InputError(NO_IDENTITY))
-      return undefined
+      const difference = await this.#differenceAt(position, incoming)
+      return difference && origin.locate(idTaken(difference))
     } catch (error) {
-      if (hasCode(error, 'ERR_ID_CONFLICT')) return origin.locate(new InputError(ID_TAKEN, 'id'))
+      if (hasCode(error, 'ERR_ID_CONFLICT'))
+        return origin.locate(idTaken('another fact or payload'))
       if (!hasCode(error, 'ERR_OVERLOADED')) return locatedIn([item], error)?.error ?? error
       await wait(OVERLOADED_MS)
       return this.#refusalToSkip(item, followsNew)
     }
+  }
+
+  /** Compares what an append does not. Metadata does not count, because it often describes the delivery or the import. */
+  async #differenceAt(position: number, incoming: ImportedEvent): Promise<string | undefined> {
+    const { clock, scope, tags } = incoming.event
+    if (!incoming.isMapped || (clock ?? scope ?? tags) === undefined) return undefined
+    const [stored] = await readEvents(this.#store.session, [position], false)
+    if (stored === undefined) return undefined
+    if (clock !== undefined && Buffer.compare(clock as Bytes, stored.clock) !== 0)
+      return 'another time'
+    if (scope !== undefined && scope !== stored.scope) return 'another scope'
+    const isLost = (tag: string): boolean => !stored.tags.includes(tag) && !isIndexTag(tag)
+    return !stored.redacted && tags?.some(isLost) ? 'other tags' : undefined
   }
 
   async #identify(events: readonly Identity[]): Promise<Uint8Array> {
@@ -281,8 +302,7 @@ const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
 /** Whether an event certainly repeats another with its id, so that the store need not be asked. */
 const isSameLine = (one: ImportedEvent, other: ImportedEvent): boolean =>
   one.scope === other.scope &&
-  one.event.fact === other.event.fact &&
-  isDeepStrictEqual(one.event.payload, other.event.payload)
+  isDeepStrictEqual({ ...one.event, metadata: null }, { ...other.event, metadata: null })
 
 function forSchemas({ event, checkpoint, isRedacted = false }: ImportedEvent): object {
   if (checkpoint === undefined) return event

@@ -141,6 +141,7 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
       event: event as ImportedEvent['event'],
       secondId: identity.secondId,
       isIdDerived: !hasId(line),
+      isMapped: hasId(line) && checkpoint === undefined,
       ...(checkpoint !== undefined &&
         ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
     }

@@ -1,5 +1,9 @@
 // The source of an import: a file, a stream of text, or events as objects.
 
+import { ReadStream } from 'node:fs'
+import { isDate } from 'node:util/types'
+import { hasOwnToJson } from '../../base/lost-in-json.js'
+import { plainCopy } from '../../base/plain-copy.js'
 import { stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
 import type { InputError } from '../../log/codec/input-error.js'
@@ -61,17 +65,22 @@ export class SourceReader {
     const first = await iterator.next()
     if (first.done) return
     if (isText(first.value)) yield* eventTextsOf(textOf(this.#texts(first.value, iterator)))
-    else yield* objects(first.value, iterator, isAsync ? 1 : SYNC_BATCH)
+    else {
+      const keep = Array.isArray(this.#items) ? (value: unknown) => value : snapshotOf
+      yield* objects(first.value, iterator, isAsync ? 1 : SYNC_BATCH, keep)
+    }
   }
 
   async *#texts(
     first: unknown,
     iterator: AsyncIterator<unknown> | Iterator<unknown>,
   ): AsyncGenerator<Uint8Array, void> {
+    const isFile = this.#items instanceof ReadStream
     for (let value = first; ; ) {
       if (!isText(value))
         throw new UnreadableInput('the source yields text first, and then something else')
-      const chunk = typeof value === 'string' ? Buffer.from(value) : value
+      // A generator may fill the same buffer again, while an unfinished line still refers to it.
+      const chunk = typeof value === 'string' || !isFile ? Buffer.from(value) : value
       this.#progress.bytes += chunk.length
       yield chunk
       const next = await iterator.next()
@@ -92,6 +101,22 @@ export class SourceReader {
 const isText = (value: unknown): value is string | Uint8Array =>
   typeof value === 'string' || isUint8(value)
 
+/** Events are appended in batches, by which time a generator may have changed an object that it yields again. */
+function snapshotOf(event: unknown): unknown {
+  try {
+    return plainCopy(event, copyOfOther)
+  } catch {
+    // The append will reject it.
+    return event
+  }
+}
+
+function copyOfOther(value: object): object {
+  if (isUint8(value)) return Uint8Array.prototype.slice.call(value)
+  const isPlainDate = isDate(value) && !hasOwnToJson(value)
+  return isPlainDate ? new Date(value.getTime()) : value
+}
+
 /**
  * How many objects of a synchronous iterable are yielded together. Asynchronous ones are yielded singly, because the
  * next may be slow to arrive.
@@ -102,9 +127,10 @@ async function* objects(
   first: unknown,
   iterator: AsyncIterator<unknown> | Iterator<unknown>,
   batchSize: number,
+  keep: (value: unknown) => unknown,
 ): AsyncGenerator<ObjectEvent[], void> {
   let number = 1
-  let events = [new ObjectEvent(first, number)]
+  let events = [new ObjectEvent(keep(first), number)]
   for (;;) {
     if (events.length >= batchSize) {
       yield events
@@ -112,7 +138,7 @@ async function* objects(
     }
     const { done, value } = await iterator.next()
     if (done) break
-    events.push(new ObjectEvent(value, ++number))
+    events.push(new ObjectEvent(keep(value), ++number))
   }
   yield events
 }
