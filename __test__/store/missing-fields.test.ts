@@ -51,6 +51,17 @@ async function missedIn(schema: unknown, payload: unknown): Promise<string | und
   )
 }
 
+test.each<[string, (event: RecordedEvent) => unknown]>([
+  ['json()', (event) => event.json()],
+  ['text()', (event) => JSON.parse(event.text())],
+  ['toJSON()', (event) => JSON.parse(JSON.stringify(event)).payload],
+])('a fold does not get an incomplete payload from %s either', async (_, payloadOf) => {
+  const store = await openStore(await renamed(), STRICT)
+  const apply = (sum: number, event: RecordedEvent) => sum + Object(payloadOf(event)).seats
+  expect((await store.load({ initial: () => 0, apply }, 'show:1', { asOf: 0 })).state).toBe(1)
+  await rejected(() => store.load({ initial: () => 0, apply }, 'show:1'), ERROR)
+})
+
 describe('an incomplete event', () => {
   const catching = (handle: () => undefined): Fold<number> => ({
     ...taken,
