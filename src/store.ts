@@ -2,7 +2,7 @@
 // that holds the parts of an open store. The TSDoc comments are the source of the generated API reference.
 
 import { inspect } from 'node:util'
-import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from './base/adapter-keys.js'
+import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden, JSON_ENCODER } from './base/adapter-keys.js'
 import { fromNative, invalidArgument } from './base/errors.js'
 import { type OpenTarget, PROJECT_INTO } from './base/projection-target.js'
 import { withCallerStack } from './base/rejection.js'
@@ -41,6 +41,7 @@ import {
   importSource,
 } from './features/transfer/options.js'
 import { closeStore, syncStore } from './log/close.js'
+import { jsonEncoder } from './log/codec/json.js'
 import type { StoreContext } from './log/context.js'
 import { metaOf } from './log/meta.js'
 import { proveConsistency, proveEvent, signHead } from './log/proofs/proving.js'
@@ -239,6 +240,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
         return Store.#findContext(this)?.session.keys !== undefined
       },
     })
+    Object.defineProperty(Store, JSON_ENCODER, { value: jsonEncoder })
     Object.defineProperty(Store.prototype, ADMIT_EVENT, {
       value(this: Store, event: RecordedEvent): void {
         Store.#contextOf(this, 'load').session.requiredFields?.admit(event)

@@ -26,3 +26,11 @@ export type FindHidden = (
 
 /** The key of the store's hidden method that throws ERR_MISSING_FIELD for an event that no fold may get. */
 export const ADMIT_EVENT = Symbol.for('tetralog.admitEvent')
+
+/** The key of the hidden static method of `Store` that has the type `JsonEncoderOf`. */
+export const JSON_ENCODER = Symbol.for('tetralog.jsonEncoder')
+
+/** Returns a function that writes JSON as an append does. `standIn` may replace an instance or a bigint. */
+export type JsonEncoderOf = (
+  standIn: (value: unknown) => unknown,
+) => (value: unknown, argument: string) => Buffer

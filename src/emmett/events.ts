@@ -1,11 +1,11 @@
 // Converts events between Emmett's shape and the store's.
 
 import { isDate } from 'node:util/types'
-import { uuidFrom } from '../../index.js'
+import { Store, uuidFrom } from '../../index.js'
+import { JSON_ENCODER, type JsonEncoderOf } from '../base/adapter-keys.js'
 import { describe, isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
-import { jsonEncoder } from '../log/codec/json.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { EmmettEvent, Stored } from './types.js'
 
@@ -21,6 +21,8 @@ const POSITION_DIGITS = 19
 
 const membersOf = (metadata: unknown): object | undefined =>
   isRecord(metadata) ? metadata : undefined
+
+const jsonEncoder: JsonEncoderOf = Object(Store)[JSON_ENCODER]
 
 /** Emmett's programs expect a bigint, a `Date` and a `Buffer` to be stored as Emmett's own stores write them. */
 const encode = jsonEncoder((value) => {
