@@ -109,9 +109,6 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       await api.append({ entity: 'e', fact: 'f', ...fields })
       await reference.append({ entity: 'e', fact: 'f', ...fields })
     }
-    for (const broken of [bytes, '\ufeff{}', '{\n', ''])
-      for (const one of [store, reference])
-        await one.append({ entity: 'e', fact: 'f', ...uncheckedJson(broken) })
     const stored = await store.all().toArray()
     expect((await api.stream('e').toArray()).map(everythingOf)).toEqual(stored.map(everythingOf))
     const contentOf = (event: RecordedEvent, nth: number) => {
@@ -127,6 +124,17 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     }
     expect(stored.map(contentOf)).toEqual((await reference.all().toArray()).map(contentOf))
     expect((await api.latest('e'))?.toJSON()).toEqual(stored.at(-1)?.toJSON())
+
+    for (const broken of [bytes, '\ufeff{}', '{\n', '']) {
+      const event = { entity: 'broken', fact: 'f', ...uncheckedJson(broken) }
+      await expect(api.append({ ...event, payload: Buffer.from(broken) })).rejects.toMatchObject({
+        argument: 'events[0].payload',
+      })
+      await store.append(event)
+    }
+    expect((await api.stream('broken').toArray()).map(everythingOf)).toEqual(
+      (await store.stream('broken').toArray()).map(everythingOf),
+    )
   })
 
   test.each([

@@ -5,8 +5,11 @@ import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import * as z from 'zod'
-import { type NewEvent, Store } from '../../index.js'
+import { type Fold, type NewEvent, type RecordedEvent, Store } from '../../index.js'
 import { connect } from '../../src/client/index.js'
+import { emmettStore } from '../../src/emmett/index.js'
+import { ReadRequest, ReadResponse } from '../../src/server/kurrent/messages/streams.js'
+import { twoNodes } from '../cluster/nodes.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { tetralog } from '../helpers/command.js'
 import { encryptingStore } from '../helpers/encryption.js'
@@ -14,6 +17,7 @@ import { rejectedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { ALL, appending, proposed, served as servedGrpc } from './grpc-clients.js'
+import { bareClient, framed, STREAMS } from './kurrent/bare.js'
 import { objectsIn, served } from './servers.js'
 
 const EVENT = { entity: 'a', fact: 'f' }
@@ -32,6 +36,10 @@ class Point {
   move(): void {}
 }
 
+class Page extends Array<number> {
+  readonly total = 5
+}
+
 const text = fc.string({ unit: anyCharacter, maxLength: 5 })
 const { value: anyValue } = fc.letrec((tie) => ({
   value: fc.oneof(
@@ -44,7 +52,13 @@ const { value: anyValue } = fc.letrec((tie) => ({
     fc.oneof(fc.date(), fc.uint8Array({ maxLength: 4 })),
     fc.constantFrom<unknown>(
       ...[new Money(), new Point(), new URL('https://example.org'), new Error('x'), /x/],
-      ...[Symbol('s'), () => {}, { base64: 'AQID' }, runInNewContext('({ at: new Date(0) })')],
+      ...[
+        Page.of(1),
+        Symbol('s'),
+        () => {},
+        { base64: 'AQID' },
+        runInNewContext('({ at: new Date(0) })'),
+      ],
     ),
     { weight: 2, arbitrary: fc.array(tie('value'), { maxLength: 3 }) },
     { weight: 3, arbitrary: fc.dictionary(text, tie('value'), { maxKeys: 3 }) },
@@ -55,17 +69,22 @@ const { value: anyValue } = fc.letrec((tie) => ({
 const kindOf = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1)
 
 /** Returns all the data of a value. What JSON has no form for is left as it is, and so equals nothing that is read. */
-function dataOf(given: unknown): unknown {
+function dataOf(given: unknown, isEmmett = false): unknown {
   const { toJSON } = Object(given)
   const value =
     typeof toJSON === 'function' && kindOf(given) !== 'Date' ? toJSON.call(given) : given
+  if (isEmmett && kindOf(value) === 'Date') return value.toISOString()
+  if (isEmmett && kindOf(value) === 'BigInt') return `${value}`
   if (['Number', 'String', 'Boolean'].includes(kindOf(value)))
     return value.valueOf() === 0 ? 0 : value.valueOf()
-  if (Array.isArray(value)) return Array.from(value, dataOf)
+  if (value instanceof Page) return { ...value }
+  if (Array.isArray(value)) return Array.from(value, (one) => dataOf(one, isEmmett))
   if (kindOf(value) !== 'Object') return value
   const members = Object.entries(value instanceof Money ? { ...value, cents: value.cents } : value)
   return Object.fromEntries(
-    members.map(([name, one]) => [name, dataOf(one)]).filter(([, one]) => one !== undefined),
+    members
+      .map(([name, one]) => [name, dataOf(one, isEmmett)])
+      .filter(([, one]) => one !== undefined),
   )
 }
 
@@ -81,56 +100,98 @@ async function copyOf(store: Store, format: (typeof FORMATS)[number]): Promise<S
   return copy
 }
 
+/** Whether a value is plain JSON, which no interface may refuse. */
+function isPlainJson(value: unknown): boolean {
+  if (typeof value === 'string') return value.isWellFormed()
+  if (value === null || typeof value === 'boolean' || Number.isFinite(value)) return true
+  const prototype = typeof value === 'object' && Object.getPrototypeOf(value)
+  if (prototype === Array.prototype) return Array.from(value as []).every(isPlainJson)
+  return prototype === Object.prototype && Object.values(value as object).every(isPlainJson)
+}
+
+/** Resolves with false if the value is refused. */
+const isAccepted = (append: () => unknown): Promise<boolean> =>
+  (async () => append())().then(
+    () => true,
+    ({ code }) => {
+      expect(['ERR_INVALID_ARGUMENT', 'ERR_IMPORT']).toContain(code)
+      return false
+    },
+  )
+
+const LAST_CONTENT: Fold<unknown[]> = { initial: () => [], apply: (_, event) => contentOf(event) }
+
 test('any value is refused, or every interface reads back an equal one, also after an export', async () => {
   const folder = temporaryFolder()
-  const store = await openStore(folder, { durability: 'none' })
+  const store = await openStore(folder, { durability: 'none', shared: true })
+  const sharing = await openStore(folder, { durability: 'none', shared: true })
   const [http, grpc] = [await served({ store }), await servedGrpc(undefined, store)]
   const [client, connected] = [connect(http.url), await Store.connect(http.url)]
   onTestFinished(() => connected.close())
+  const kurrent = bareClient(http.url)
   const { store: encrypting } = await encryptingStore()
-  const checking = await Store.memory({ schemas: { f: z.unknown() } })
+  const checking = await Store.memory({ schemas: { f: z.unknown().transform((one) => one) } })
   onTestFinished(() => checking.close())
-  const appends: ((event: NewEvent) => Promise<unknown>)[] = [
-    (event) => store.append(event),
-    (event) => connected.append(event),
-    (event) => client.append(event),
+  const { url, token } = await checking.serve({ port: 0 })
+  const nodes = await twoNodes({ durability: 'none' })
+  const appends: ((event: NewEvent) => unknown)[] = [
+    ...[store, sharing, connected, client].map((one) => (event: NewEvent) => one.append(event)),
+    (event) => store.appendSync(event),
     (event) => store.import([{ ...event, id: randomUUID() }]),
+    (event) => store.import([{ ...event, id: randomUUID() }].values()),
+    (event) => store.execute(LAST_CONTENT, event.entity, () => event),
+    (event) => connected.execute(LAST_CONTENT, event.entity, () => event),
+    (event) => client.execute(LAST_CONTENT, event.entity, () => event),
+  ]
+  const elsewhere: [Store, (event: NewEvent) => unknown][] = [
+    [encrypting, (event) => encrypting.append({ ...event, encrypt: { subject: 'ada' } })],
+    [checking as Store, (event) => (checking as Store).append(event)],
+    [checking as Store, (event) => connect(url, { token }).append(event)],
+    [nodes.b.store, (event) => nodes.a.store.append(event).then(() => nodes.b.store.sync())],
   ]
   const stored: unknown[][] = []
   let refused = 0
 
+  async function bytesOverGrpc(entity: string, field: string): Promise<Buffer[]> {
+    const { events } = await grpc.call('ReadStream', { stream_id: entity, max_count: ALL })
+    const options = { stream: { name: entity, start: true }, count: 1 }
+    const { messages } = await kurrent.call(`${STREAMS}/Read`, framed(ReadRequest, { options }))
+    const record = ReadResponse.decode(messages[0] as Buffer).event?.event
+    return [
+      Reflect.get(events[0] as object, field),
+      record?.[field === 'payload' ? 'data' : 'metadata'],
+    ].map((bytes) => Buffer.from(bytes ?? []))
+  }
+
   const check = async (value: unknown, field: string, way: number) => {
     const event = { entity: randomUUID(), fact: 'f', [field]: value }
     const expected = contentOf({ [field]: kindOf(value) === 'Uint8Array' ? value : dataOf(value) })
-    const accepts = (appending: Promise<unknown> | undefined) =>
-      appending?.then(
-        () => true,
-        ({ code }) => {
-          expect(['ERR_INVALID_ARGUMENT', 'ERR_IMPORT']).toContain(code)
-          return false
-        },
-      )
-    for (const [other, more] of [
-      [encrypting, { encrypt: { subject: 'ada' } }],
-      [checking, {}],
-    ] as [Store, object][])
-      if (await accepts(other.append({ ...event, ...more })))
-        expect(contentOf(await other.latest(event.entity))).toEqual(expected)
-    if (!(await accepts(appends[way]?.(event)))) {
+    const accepts = async (append: (event: NewEvent) => unknown) => {
+      const isStored = await isAccepted(() => append(event))
+      if (isPlainJson(value)) expect(isStored).toBe(true)
+      return isStored
+    }
+    for (const [reader, append] of elsewhere)
+      if (await accepts(append))
+        expect(contentOf(await reader.latest(event.entity))).toEqual(expected)
+    if (!(await accepts(appends[way] as (typeof appends)[0]))) {
+      expect(await store.version(event.entity)).toBe(-1)
       refused++
       return
     }
     stored.push(expected)
-    for (const reader of [store, connected, client])
+    for (const reader of [store, sharing, connected, client])
       expect(contentOf(await reader.latest(event.entity))).toEqual(expected)
-    const { events } = await grpc.call('ReadStream', { stream_id: event.entity, max_count: ALL })
-    const bytes = Buffer.from(Reflect.get(events[0] as object, field))
-    if (value instanceof Uint8Array) expect([...bytes]).toEqual([...value])
-    else if (typeof value === 'string' && field === 'payload') expect(`${bytes}`).toBe(value)
-    else if (value !== undefined) expect(JSON.parse(`${bytes}`)).toEqual(dataOf(value))
+    expect((await store.load(LAST_CONTENT, event.entity)).state).toEqual(expected)
+    for (const bytes of await bytesOverGrpc(event.entity, field)) {
+      if (value instanceof Uint8Array) expect([...bytes]).toEqual([...value])
+      else if (typeof value === 'string' && field === 'payload') expect(`${bytes}`).toBe(value)
+      else if (value !== undefined) expect(JSON.parse(`${bytes}`)).toEqual(dataOf(value))
+    }
   }
   const field = fc.constantFrom('payload', 'metadata')
-  await fc.assert(fc.asyncProperty(anyValue, field, fc.nat(appends.length - 1), check), cases(250))
+  const way = fc.noBias(fc.nat(appends.length - 1))
+  await fc.assert(fc.asyncProperty(anyValue, field, way, check), cases(250))
   expect(Math.min(stored.length, refused)).toBeGreaterThan(30)
 
   const copies = await Promise.all(FORMATS.map((format) => copyOf(store, format)))
@@ -142,6 +203,25 @@ test('any value is refused, or every interface reads back an equal one, also aft
     await copies.at(-1)?.import(objectsIn(lines))
   }
   for (const copy of copies) expect((await copy.all().toArray()).map(contentOf)).toEqual(stored)
+
+  const handled: unknown[][] = []
+  const handle = (event: RecordedEvent) => void handled.push(contentOf(event))
+  await (await connected.consume('c', {}, handle, { from: 'start', order: 'log' })).upTo()
+  expect(handled).toEqual(stored)
+})
+
+test("any value is refused by Emmett's adapter, or read back with its dates and bigints as text", async () => {
+  const events = emmettStore(await memoryStore())
+  const check = async (value: unknown) => {
+    const [stream, data] = [randomUUID(), { value }]
+    if (!(await isAccepted(() => events.appendToStream(stream, [{ type: 'f', data }])))) {
+      expect(isPlainJson(value)).toBe(false)
+      return
+    }
+    const [read] = (await events.readStream(stream)).events
+    expect(read?.data).toEqual(dataOf(data, true))
+  }
+  await fc.assert(fc.asyncProperty(anyValue, check), cases(250))
 })
 
 test('a date is refused from a schema, in meta.set(), and in the data of an imported CloudEvent', async () => {

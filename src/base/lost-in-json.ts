@@ -49,7 +49,10 @@ function lostMembers(instance: object, inherited: Inherited): string | undefined
   const value = inherited.values.find((name) => !Object.hasOwn(instance, name))
   if (value !== undefined) return `its inherited member '${value}'`
   if (inherited.hasPrivateMembers) return 'its private members'
-  if (Array.isArray(instance)) return undefined
+  if (Array.isArray(instance)) {
+    const last = Object.keys(instance).at(-1)
+    return last === undefined || /^\d+$/.test(last) ? undefined : `its member '${last}'`
+  }
   const [stored, own] = [Object.keys(instance), Reflect.ownKeys(instance)]
   if (own.length > stored.length)
     return `its hidden member '${String(own.find((key) => !stored.includes(key as string)))}'`

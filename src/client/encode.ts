@@ -91,8 +91,7 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
     (value === null && !isDate(given))
   )
     return JSON.stringify(value)
-  if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
-  if (!isRecord(value) || Symbol.asyncIterator in value)
+  if (!Array.isArray(value) && (!isRecord(value) || Symbol.asyncIterator in value))
     throw invalidArgument(
       path,
       `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
@@ -100,6 +99,7 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
   if (Object(value).__v_isRef === true) throw invalidArgument(path, 'is a ref: pass its value')
   const problem = of === 'event' && instanceProblem(value)
   if (problem) throw invalidArgument(path, problem)
+  if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
   const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)
   return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
 }
