@@ -364,8 +364,25 @@ test('consumers shows filters and timers, and lists only parked events for progr
     expect.stringMatching(/^parked +position/),
   ])
   const { key, ...parked } = JSON.parse(await shown('trials'))
-  expect(Object.keys(parked)).toEqual(['position', 'waiting', 'attempts', 'parkedAt', 'error'])
+  expect(Object.keys(parked)).toEqual([
+    'position',
+    'entity',
+    'waiting',
+    'attempts',
+    'parkedAt',
+    'error',
+  ])
   const done = { code: 0, stdout: '', stderr: '' }
+  const act = (how: string, position: number) =>
+    tetralog(['consumers', data, 'trials', how, key, '--position', `${position}`])
+  expect(await act('--skip', parked.position + 1)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('is not parked'),
+  })
+  expect(await act('--retry', parked.position)).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('when the consumer runs'),
+  })
   expect(await tetralog(['consumers', data, 'trials', '--skip', key])).toEqual(done)
 })
 

@@ -341,7 +341,10 @@ test('parked events are listed, tried again and skipped', async () => {
   const headers = bearer(token)
   expect((await call(`${path}/skip`, { headers, body: {} })).status).toBe(400)
   expect((await call(`${path}/skip`, { headers, body: { key: 'order:1' } })).status).toBe(200)
-  expect((await call(`${path}/retry`, { headers, method: 'POST' })).json).toEqual({ keys: 1 })
+  expect((await call(`${path}/retry`, { headers, method: 'POST' })).json).toEqual({
+    keys: 1,
+    running: false,
+  })
   expect((await call(`${path}/parked`)).json).toEqual([])
   expect((await call('/consumers/other/parked')).status).toBe(404)
 })

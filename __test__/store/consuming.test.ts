@@ -197,7 +197,15 @@ describe('an event that cannot be handled', () => {
     await consumer.upTo()
     expect(parked.map(({ event, attempt }) => `${at(event)} ${attempt}`)).toEqual(['a0 3'])
     expect(await store.consumers.parked('c').toArray()).toEqual([
-      { key: 'a', position: 1, waiting: 2, attempts: 3, error: 'bad', parkedAt: expect.any(Date) },
+      {
+        key: 'a',
+        position: 1,
+        entity: 'a',
+        waiting: 2,
+        attempts: 3,
+        error: 'bad',
+        parkedAt: expect.any(Date),
+      },
     ])
     const info = await store.consumers.get('c')
     expect(info).toMatchObject({ parked: 1, running: true, paused: false, lag: 0, filters: [{}] })

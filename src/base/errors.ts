@@ -403,6 +403,22 @@ export function consumerRunning(
   )
 }
 
+export function notParked(
+  consumer: string,
+  position: number,
+  reason: 'unfinished' | 'finished',
+): TetralogError {
+  const why =
+    reason === 'finished'
+      ? 'It has already been skipped, handled or deleted, or it was never parked under this key'
+      : 'It is being retried, or is waiting for its turn'
+  return coded(
+    'ERR_NOT_PARKED',
+    `The event at position ${position} is not parked in the consumer '${consumer}'. ${why}. List the dead letters again.`,
+    { consumer, position, reason },
+  )
+}
+
 export function definitionInUse(name: string): TetralogError {
   return coded(
     'ERR_CONSUMER_RUNNING',

@@ -33,6 +33,7 @@ const HAS_PLAIN_MESSAGE: Readonly<Record<ErrorCode, boolean>> = {
   ERR_LIMIT_EXCEEDED: false,
   ERR_LOCKED: false,
   ERR_MISSING_FIELD: true,
+  ERR_NOT_PARKED: false,
   ERR_OVERLOADED: true,
   ERR_PAYLOAD_DECODE: false,
   ERR_POISONED: false,

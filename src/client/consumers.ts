@@ -2,18 +2,42 @@
 import { invalidArgument } from '../base/coded-error.js'
 import { isRecord } from '../base/describe.js'
 import { optionalSignal, readFields } from '../base/validate/options.js'
+import { parkedEvent, parkedOptions } from '../base/validate/parked.js'
 import { refuseReceived, settlementError } from '../base/validate/settlement.js'
 import { wellFormed } from '../base/validate/text.js'
-import type { AnyEvents, ConsumerInfo, Consumers, EventType, Lease } from '../types/index.js'
+import type {
+  AnyEvents,
+  ConsumerInfo,
+  Consumers,
+  EventType,
+  Lease,
+  Parked,
+  ParkedOptions,
+  Reading,
+  Unparked,
+} from '../types/index.js'
 import { eventOf, filtersFrom, memberAfter } from './decode.js'
 import { encodeMatch, jsonOf, RawJson, randomUuid } from './encode.js'
 import type { HttpTransport, TransportRequest } from './transport.js'
 
 /** The methods of `store.consumers` that a client has. */
-export type PullConsumers<Events extends EventType> = Pick<
-  Consumers<Events>,
-  'create' | 'receive' | 'settle' | 'get'
->
+export interface PullConsumers<Events extends EventType>
+  extends Pick<Consumers<Events>, 'create' | 'receive' | 'settle' | 'get'> {
+  /** Lists a consumer's dead letters, ordered by key. */
+  parked(name: string, options?: ParkedOptions): Pick<Reading<Parked>, 'toArray'>
+  /**
+   * Delivers one dead letter from `parked()` again, followed by the events that it held back.
+   *
+   * @throws {TetralogError} `ERR_NOT_PARKED` if that event is no longer parked.
+   */
+  retry(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
+  /**
+   * Gives up on one dead letter from `parked()`, and continues with the later events of its key.
+   *
+   * @throws {TetralogError} `ERR_NOT_PARKED` if that event is no longer parked.
+   */
+  skip(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
+}
 
 function pathOf(name: string, action = ''): string {
   if (/^\.{0,2}$/.test(wellFormed(name, 'name')))
@@ -31,7 +55,29 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
     const body = new RawJson(jsonOf(given, 'options'))
     return transport.call({ path, body: () => body, ...more })
   }
+  // A key alone is not accepted, because a request that is sent again could then reach the key's next event.
+  const unpark = (action: string) => async (name: string, event: unknown) => {
+    const request = { isWrite: true, member: 'running' } as const
+    const { running } = JSON.parse(await send(pathOf(name, action), parkedEvent(event), request))
+    return { running }
+  }
   return {
+    retry: unpark('/retry'),
+    skip: unpark('/skip'),
+
+    parked(name, options) {
+      const query = Object.entries(parkedOptions(options)).map(
+        ([option, value]) => `${option}=${encodeURIComponent(value)}`,
+      )
+      const path = pathOf(name, `/parked?${query.join('&')}`)
+      return {
+        async toArray() {
+          const all = JSON.parse(await transport.call({ method: 'GET', path })) as Parked[]
+          return all.map((one) => ({ ...one, parkedAt: new Date(one.parkedAt) }))
+        },
+      }
+    },
+
     async create(name, match, options = {}) {
       await send(
         pathOf(name),

@@ -38,6 +38,8 @@ export type {
   LoadedOver,
   LoadOptions,
   NewEvent,
+  Parked,
+  ParkedOptions,
   PullOptions,
   Query,
   QueryOptions,
@@ -49,6 +51,7 @@ export type {
   Settlement,
   SubscribeOptions,
   Subscription,
+  Unparked,
   WithPersonal,
 } from '../types/index.js'
 export type { Client, ClientOptions, DecryptOption }

@@ -194,8 +194,8 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
   execute: Execute<Events>
 
   /**
-   * Creates pull consumers, receives and settles their events, and reads their status. A consumer's name becomes part
-   * of a URL, so it cannot be `.` or `..`.
+   * Creates pull consumers, receives and settles their events, reads their status, and manages dead letters. A consumer's
+   * name becomes part of a URL, so it cannot be `.` or `..`.
    */
   readonly consumers: PullConsumers<Events>
 }

@@ -382,17 +382,35 @@ export interface Parked {
   readonly key: string
   /** The position of the event. */
   readonly position: number
+  /** The entity of the event. It may be missing if the event has been deleted, or cannot be read. */
+  readonly entity?: string
   /** The number of later events of the same key that are held back. */
   readonly waiting: number
   /** The number of attempts that were made. */
   readonly attempts: number
   /**
    * The message of the last failure. With `encryption`, it is erased with the one subject whose data the attempt used,
-   * or else by the next erasure.
+   * or else by the next erasure. It is also erased when the event, or an earlier one of its entity, is deleted or redacted.
    */
   readonly error: string
   /** When the event was dead-lettered. */
   readonly parkedAt: Date
+}
+
+/** The options of {@link Consumers.parked}. */
+export interface ParkedOptions {
+  /** Continues a listing after this key. */
+  readonly after?: string | undefined
+  /** Lists only the event at this position, if it is parked. */
+  readonly position?: number | undefined
+  /** The maximum number of dead letters. Default: all. */
+  readonly limit?: number | undefined
+}
+
+/** The result of retrying or skipping one dead letter. */
+export interface Unparked {
+  /** Whether any process is running the consumer. If none is, the change is saved, and delivery waits for the next run. */
+  readonly running: boolean
 }
 
 /**
@@ -452,8 +470,14 @@ export interface Consumers<Events extends EventType = AnyEvents> {
   list(): Reading<ConsumerInfo>
   /** Returns the status of a consumer, or `undefined` if there is none with this name. */
   get(name: string): Promise<ConsumerInfo | undefined>
-  /** Lists a consumer's dead letters. */
-  parked(name: string): Reading<Parked>
+  /** Lists a consumer's dead letters, ordered by key. */
+  parked(name: string, options?: ParkedOptions): Reading<Parked>
+  /**
+   * Delivers one dead letter from `parked()` again, followed by the events that it held back.
+   *
+   * @throws {TetralogError} `ERR_NOT_PARKED` if that event is no longer parked. Nothing is changed then.
+   */
+  retry(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
   /**
    * Delivers dead-lettered events again, followed by the events that they held back.
    *
@@ -462,7 +486,13 @@ export interface Consumers<Events extends EventType = AnyEvents> {
    * @returns The number of keys that are retried.
    */
   retry(name: string, key?: string): Promise<number>
-  /** Gives up on the dead-lettered event of a key, and continues with the key's later events. */
+  /**
+   * Gives up on one dead letter from `parked()`, and continues with the later events of its key.
+   *
+   * @throws {TetralogError} `ERR_NOT_PARKED` if that event is no longer parked. Nothing is changed then.
+   */
+  skip(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
+  /** Gives up on whichever event of a key is parked now, and continues with the key's later events. */
   skip(name: string, key: string): Promise<void>
   /**
    * Moves the checkpoint of a stopped consumer or a pull consumer, so that it repeats or skips events.

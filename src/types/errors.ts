@@ -121,6 +121,11 @@ export interface ErrorDetails {
   ERR_READ_ONLY: Record<never, never>
   /** The call is not possible while the `consumer` is running. `pid` is its process id, if that is known. */
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
+  /**
+   * The event at `position` is not a dead letter of the `consumer`, so it was neither retried nor skipped. It is
+   * `'unfinished'` if it is being retried or waits for its turn, and `'finished'` if it was skipped, handled or deleted.
+   */
+  ERR_NOT_PARKED: { consumer: string; position: number; reason: 'unfinished' | 'finished' }
   /** The tables of a SQL projection were rebuilt for `revision`, which is higher than the one in this process. */
   ERR_SUPERSEDED: { revision: number }
   /** The server does not accept the token, or the token lacks the permission in `needed`. */

@@ -1,4 +1,4 @@
-import { TetralogError } from '../../base/errors.js'
+import { hasCode, TetralogError } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
 import type { Store } from '../../store.js'
 import type { ConsumerInfo } from '../../types/index.js'
@@ -30,7 +30,12 @@ const CHANGES = {
   delete: { type: 'boolean', help: 'delete the consumer' },
 } as const satisfies Options
 
-const DISCARD = {
+const DETAILS = {
+  position: {
+    type: 'string',
+    value: 'POSITION',
+    help: 'with --retry or --skip: only if the dead letter of KEY is the event at POSITION',
+  },
   discard: {
     type: 'boolean',
     help: 'with --reset: give up the timers and dead letters before POSITION',
@@ -40,17 +45,19 @@ const DISCARD = {
 export const consumers = command({
   summary: 'list consumers, or show and change one with its dead letters',
   usage: 'DIR [NAME]',
-  options: { ...CHANGES, ...DISCARD, ...OUTPUT, ...WRITTEN_STORE },
+  options: { ...CHANGES, ...DETAILS, ...OUTPUT, ...WRITTEN_STORE },
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
     'tetralog consumers data mails --retry order:1',
+    'tetralog consumers data mails --skip order:1 --position 8',
   ],
   notes: `Without NAME it lists all consumers with their lag. If a consumer has timers, the columns 'timers'
 and 'next' show how many are scheduled and when the first is due, such as 'in 14d', or '5m ago' if
 it is overdue. The column 'workers' appears if a consumer has any.
 
 With NAME it shows that consumer's filter, timers and workers, and its dead letters (parked events).
+A key that is not the entity, such as a timer's position, has the entity after it in brackets.
 A dead letter with 0 attempts was never delivered, for example because its event has no valid due
 time.
 
@@ -58,9 +65,11 @@ Only the process that writes the store knows which consumers are running, and on
 see that, pass the URL of its server as DIR. With a directory or a read-only server, both are left
 out, and the figures are those that each consumer last saved.
 
---retry and --skip reach a running consumer, and exit with code 2 if KEY is not parked. If you pass
-both, the retry comes first, and stands even if the skip fails. For --reset and --delete the
-consumer must be stopped, unless it is a pull consumer. A reset past timers, dead letters or other
+--retry and --skip reach a running consumer, and exit with code 2 if KEY is not parked. Add
+--position to be sure of the event, because the key's next one may have been parked since you looked.
+If you pass both, the retry comes first, and stands even if the skip fails.
+
+For --reset and --delete the consumer must be stopped, unless it is a pull consumer. A reset past timers, dead letters or other
 unfinished events is refused without --discard.
 
 The JSON output has one line per item:
@@ -68,17 +77,25 @@ The JSON output has one line per item:
 - Without NAME, per consumer: 'name', 'position', 'lag', 'unfinished', 'parked', 'error', 'filters'
   and 'scheduled'. It also has 'due', 'nextDueAt' and 'problem' if they are set, and 'running' and
   'workers' if they are known.
-- With NAME, per dead letter: 'key', 'position', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
+- With NAME, per dead letter: 'key', 'position', 'entity', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
   manual: ['docs/concepts/consumers.md'],
   async run(call) {
     const { args, values, terminal } = call
     const [, name] = args
     if (values.discard && values.reset === undefined)
       throw new UsageError('--discard needs --reset')
+    if (values.position !== undefined) {
+      if ((values.retry === undefined) === (values.skip === undefined))
+        throw new UsageError('--position needs either --retry or --skip')
+      if (!/^\d+$/.test(values.position))
+        throw new UsageError(`--position must be a position, not '${values.position}'`)
+    }
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined)
         throw new UsageError('NAME is missing: a change applies to one consumer')
-      await withWriter(call, false, (store) => change(store, name, values).catch(explainRunning))
+      await withWriter(call, false, (store) =>
+        change(store, name, values, terminal).catch(explainRunning),
+      )
       if (values.delete) return undefined
     }
     await withReader(call, (store) =>
@@ -91,14 +108,23 @@ The JSON output has one line per item:
 async function change(
   { consumers }: Store,
   name: string,
-  values: OptionValues<typeof CHANGES & typeof DISCARD>,
+  values: OptionValues<typeof CHANGES & typeof DETAILS>,
+  terminal: Terminal,
 ): Promise<void> {
-  const { retry, skip, reset, discard } = values
+  const { retry, skip, position, reset, discard } = values
   const notParked = (key: string) =>
     new UsageError(`'${key}' is not parked in the consumer '${name}'`)
-  if (retry === '*') await consumers.retry(name)
+  if (position !== undefined) {
+    const event = { key: (retry ?? skip) as string, position: Number(position) }
+    const { running } = await consumers[retry === undefined ? 'skip' : 'retry'](name, event).catch(
+      (error: unknown) => {
+        throw hasCode(error, 'ERR_NOT_PARKED') ? new UsageError((error as Error).message) : error
+      },
+    )
+    if (!running) terminal.note(`The change is saved. Delivery continues when the consumer runs.`)
+  } else if (retry === '*') await consumers.retry(name)
   else if (retry !== undefined && (await consumers.retry(name, retry)) === 0) throw notParked(retry)
-  if (skip !== undefined) {
+  if (skip !== undefined && position === undefined) {
     await consumers.skip(name, skip).catch((error: unknown) => {
       const isInvalid = error instanceof TetralogError && error.code === 'ERR_INVALID_ARGUMENT'
       throw isInvalid && error.argument === 'key' ? notParked(skip) : error
@@ -183,10 +209,13 @@ async function show(store: Store, name: string, { terminal }: Invocation<Options
   }
   const headings = ['parked', 'position', 'waiting', 'attempts', 'since', 'error']
   const fields = mapped(store.consumers.parked(name), (one) => {
-    const { key, position, waiting, attempts, parkedAt, error } = one
-    return { key, position, waiting, attempts, parkedAt, error }
+    const { key, position, entity = '', waiting, attempts, parkedAt, error } = one
+    return { key, position, entity, waiting, attempts, parkedAt, error }
   })
-  return writeList(terminal, headings, fields, Object.values<Cell>)
+  return writeList(terminal, headings, fields, ({ key, entity, ...rest }) => [
+    entity === '' || entity === key ? key : `${key} (${entity})`,
+    ...Object.values<Cell>(rest),
+  ])
 }
 
 async function* mapped<T, R>(items: AsyncIterable<T>, map: (item: T) => R): AsyncGenerator<R> {

@@ -2,7 +2,7 @@
 // handlers, and `pull/calls.ts` declares the calls for pull consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
 import type { CallDeclaration } from '../../log/writer.js'
-import type { ConsumerInfo } from '../../types/index.js'
+import type { ConsumerInfo, Unparked } from '../../types/index.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import type { Owner } from './state/records.js'
 import type { ConsumerCommit } from './state/saving.js'
@@ -100,16 +100,22 @@ const CHANGE = { right: 'admin', lasts: 'long', writes: 'once', decides: true } 
 export interface ParkedKey<Key = string> {
   readonly name: string
   readonly key: Key
+  /** If set, the call is refused unless this is the key's parked event. */
+  readonly position?: number | undefined
 }
 
-export const RETRY_PARKED: CallDeclaration<ParkedKey<string | undefined>, number> = {
+export interface UnparkedKeys extends Unparked {
+  readonly keys: number
+}
+
+export const RETRY_PARKED: CallDeclaration<ParkedKey<string | undefined>, UnparkedKeys> = {
   ...CHANGE,
   name: 'retryParked',
   action: 'consumers.retry()',
   runsBeside: true,
 }
 
-export const SKIP_PARKED: CallDeclaration<ParkedKey, void> = {
+export const SKIP_PARKED: CallDeclaration<ParkedKey, UnparkedKeys> = {
   ...CHANGE,
   name: 'skipParked',
   action: 'consumers.skip()',

@@ -1,15 +1,17 @@
 // `store.consumers`: inspects and changes consumers from any process, whether they are running or not. The methods
 // validate their arguments and call the writer, where `managing.ts` does the work.
 
+import { isRecord } from '../../base/describe.js'
 import { consumerRunning, invalidArgument } from '../../base/errors.js'
 import { pid, randomUUID } from '../../base/platform.js'
 import { boolean, readFields } from '../../base/validate/options.js'
+import { parkedEvent, parkedOptions } from '../../base/validate/parked.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { StoreContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
-import type { ConsumerInfo, Consumers } from '../../types/index.js'
+import type { ConsumerInfo, Consumers, Unparked } from '../../types/index.js'
 import {
   DELETE_CONSUMER,
   FLUSH_CONSUMER,
@@ -37,6 +39,15 @@ export function consumersOf(context: StoreContext): Consumers {
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
     withReadableError(session.keys, saved)
+  const unparkEvent = async (
+    call: typeof SKIP_PARKED,
+    given: string,
+    event: object,
+  ): Promise<Unparked> => {
+    const parked = { name: consumerName(given), ...parkedEvent(event) }
+    const { running } = await order.runBeside(parked.name, () => writer().call(call, parked))
+    return { running }
+  }
   return {
     create: async (name, match, options) => createConsumer(context, name, match, options),
     receive: async (name, options) => receiveEvents(context, name, options),
@@ -54,24 +65,29 @@ export function consumersOf(context: StoreContext): Consumers {
       const info = await writer().call(GET_CONSUMER, consumerName(name))
       return info && readable(info)
     },
-    parked(given) {
-      const name = consumerName(given)
+    parked(given, options) {
+      const [name, selection] = [consumerName(given), parkedOptions(options)]
       return new Listing(`what '${name}' has parked`, async function* () {
         await writer().call(FLUSH_CONSUMER, name)
-        for await (const page of listParked(context, name, await knownRecord(state, name)))
+        const record = await knownRecord(state, name)
+        for await (const page of listParked(context, name, record, selection))
           yield Promise.all(page.map(readable))
       })
     },
-    async retry(given, key) {
+    async retry(given: string, which?: unknown) {
+      if (isRecord(which)) return unparkEvent(RETRY_PARKED, given, which) as never
       const parked = {
         name: consumerName(given),
-        key: key === undefined ? undefined : wellFormed(key, 'key'),
+        key: which === undefined ? undefined : wellFormed(which, 'key'),
       }
-      return order.runBeside(parked.name, () => writer().call(RETRY_PARKED, parked))
+      const { keys } = await order.runBeside(parked.name, () => writer().call(RETRY_PARKED, parked))
+      return keys as never
     },
-    async skip(given, key) {
-      const parked = { name: consumerName(given), key: wellFormed(key, 'key') }
-      return order.runBeside(parked.name, () => writer().call(SKIP_PARKED, parked))
+    async skip(given: string, which: unknown) {
+      if (isRecord(which)) return unparkEvent(SKIP_PARKED, given, which) as never
+      const parked = { name: consumerName(given), key: wellFormed(which, 'key') }
+      await order.runBeside(parked.name, () => writer().call(SKIP_PARKED, parked))
+      return undefined as never
     },
     async reset(given, options) {
       const name = consumerName(given)

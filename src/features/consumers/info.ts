@@ -11,7 +11,8 @@ import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
-import { type ConsumerRecord, decodeConsumer } from './state/records.js'
+import { shownError } from './state/erasure.js'
+import { type ConsumerRecord, decodeConsumer, readKeys } from './state/records.js'
 import { ConsumerState } from './state/state.js'
 import { waitProblem } from './store-waits.js'
 
@@ -55,6 +56,20 @@ export async function consumerInfos(
   )
 }
 
+async function errorOf(
+  context: ConsumerContext,
+  name: string,
+  consumer: ConsumerRecord,
+  { error, failed }: OwnerProgress,
+): Promise<string | undefined> {
+  const { deletionEpoch, hasExpired } = context.session.native
+  if (failed === undefined || consumer.isExternal || (deletionEpoch === 0 && !hasExpired))
+    return error
+  const record =
+    failed.record ?? (await readKeys(context.state, name, consumer.since, [failed.key]))[0]?.[1]
+  return record && shownError(context, consumer, failed.key, record)
+}
+
 async function infoOf(
   context: ConsumerContext,
   name: string,
@@ -65,7 +80,7 @@ async function infoOf(
   const { filters, order, due, pull } = record
   const { value: own, problem: ofOwner } = (await owners.ask(name, 'progress')) ?? {}
   const progress = own ?? (await savedProgress(context, name, record))
-  const { position, done, missed, unfinished, parked, error, paused, nextDueAt } = progress
+  const { position, done, missed, unfinished, parked, paused, nextDueAt } = progress
   const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
   const { errorSummary, wait } = progress
   const problem = ofOwner ?? (running && wait && waitProblem(name, wait))
@@ -78,7 +93,7 @@ async function infoOf(
     parked,
     scheduled: progress.scheduled ?? 0,
     nextDueAt: nextDueAt === undefined ? undefined : new Date(nextDueAt),
-    error,
+    error: await errorOf(context, name, record, progress),
     ...(errorSummary && { errorSummary }),
     ...(problem && { problem }),
     running,

@@ -2,7 +2,7 @@
 // the writer changes the consumer's saved state itself.
 
 import { describe } from '../../base/describe.js'
-import { hasCode, invalidArgument, isOutdatedDecision } from '../../base/errors.js'
+import { hasCode, invalidArgument, isOutdatedDecision, notParked } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
 import { now, wait } from '../../base/platform.js'
 import { AGAIN } from '../../base/system-events.js'
@@ -10,7 +10,14 @@ import { positionOf } from '../../log/codec/checkpoint.js'
 import { appendAsWriter } from '../../log/own-append.js'
 import { readHead } from '../../log/read/single-events.js'
 import type { Call, Effect } from '../../log/writer.js'
-import type { AwaitedPosition, HoldRequest, OwnerCommit, ParkedKey, ResetRequest } from './calls.js'
+import type {
+  AwaitedPosition,
+  HoldRequest,
+  OwnerCommit,
+  ParkedKey,
+  ResetRequest,
+  UnparkedKeys,
+} from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
@@ -18,6 +25,7 @@ import { applyNote, removeHandover } from './ownership/handover.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
+import type { KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
 import {
   encodeConsumer,
@@ -72,66 +80,93 @@ export async function awaitPosition(
   )
 }
 
-export const retry = (
+export async function retry(
   context: ConsumerContext,
   parked: ParkedKey<string | undefined>,
   effect: Effect,
-): Promise<number> => unpark(context, 'retry', parked, effect)
+): Promise<UnparkedKeys> {
+  const { keys, running } = await unpark(context, 'retry', parked, effect)
+  return { keys, running }
+}
 
 export async function skip(
   context: ConsumerContext,
   parked: ParkedKey,
   effect: Effect,
-): Promise<void> {
-  const count = await unpark(context, 'skip', parked, effect)
-  if (count > 0 && (await hasMovedOn(context, parked, effect))) return
+): Promise<UnparkedKeys> {
+  const { keys, running, only } = await unpark(context, 'skip', parked, effect)
+  // The key has not left its event if a retry has taken that event first.
+  const left = keys > 0 ? await savedKey(context, parked) : undefined
+  if (keys > 0 && (left === undefined || left.position !== only.position)) return { keys, running }
+  if (parked.position !== undefined) throw await refusalOf(context, parked)
   throw invalidArgument(
     'key',
     `is ${describe(parked.key)}, which has no parked event in the consumer '${parked.name}'`,
   )
 }
 
-/** Whether a key has left the event that was to be skipped. It has not if a retry has taken that event first. */
-async function hasMovedOn(
+async function savedKey(
+  { state }: ConsumerContext,
+  { name, key = '' }: ParkedKey<string | undefined>,
+): Promise<KeyRecord | undefined> {
+  const { since = '' } = (await readRecord(state, name)) ?? {}
+  return (await readKeys(state, name, since, [key]))[0]?.[1]
+}
+
+/** Says what has become of an event that a call has named, and that is not parked. */
+async function refusalOf(
   context: ConsumerContext,
-  parked: ParkedKey,
-  effect: Effect,
-): Promise<boolean> {
-  const { position } = await effect.plan(() => selectParked(context, parked))
-  const { since = '' } = (await readRecord(context.state, parked.name)) ?? {}
-  const [found] = await readKeys(context.state, parked.name, since, [parked.key])
-  return found === undefined || found[1].position !== position
+  parked: ParkedKey<string | undefined>,
+): Promise<Error> {
+  const { name, position = 0 } = parked
+  const next = (await savedKey(context, parked))?.position ?? Infinity
+  return notParked(name, position, next <= position ? 'unfinished' : 'finished')
 }
 
 /** How long `unpark()` keeps trying while a consumer changes its owner. */
 const UNPARK_MS = 5000
 
-/** Retries or skips the events that are parked now, whether the consumer runs or not. Returns their number. */
+/** Retries or skips the events that are parked now, whether the consumer runs or not. */
 async function unpark(
   context: ConsumerContext,
   how: 'retry' | 'skip',
   parked: ParkedKey<string | undefined>,
   effect: Effect,
-): Promise<number> {
-  const only = await effect.plan(() => selectParked(context, parked))
+): Promise<UnparkedKeys & { readonly only: ParkedSelection }> {
+  const { name, key, position } = parked
+  /** Whether no earlier attempt of this call can have changed anything. */
+  let isFirst = false
+  const only = await effect.plan(async () => {
+    isFirst = true
+    const found = await selectParked(context, parked)
+    if (position !== undefined && found.position !== position)
+      throw await refusalOf(context, parked)
+    return found
+  })
+  const result = async (changed: number | boolean, running: boolean) => {
+    // Another call has taken the event since it was selected.
+    if (position !== undefined && isFirst && !changed) throw await refusalOf(context, parked)
+    return { keys: Math.max(Number(changed), only.count), running, only }
+  }
   for (let until: number | undefined; ; await wait(50)) {
+    const mayRun = context.owners.names.includes(name) || (await context.owners.runsElsewhere(name))
     // An owner whose save fails has still made the change in memory, and may save it later. So the outcome is unknown.
-    const running = await context.owners.ask(parked.name, how, parked.key, only).catch(throwUnknown)
-    if (running !== undefined) return Math.max(Number(running.value), only.count)
+    const reply = await context.owners.ask(name, how, key, only).catch(throwUnknown)
+    if (reply !== undefined) return result(reply.value, !context.pullConsumers.isIdle(name))
+    // An owner that has not replied may have made the change.
+    if (mayRun) isFirst = false
     // The saved index may count parked keys that no longer exist. Retrying all keys rebuilds it.
-    const index =
-      parked.key === undefined && (await readRecord(context.state, parked.name))?.waiting?.index
-    if (only.count === 0 && !(index && index.evicted.parked > 0)) return 0
+    const index = key === undefined && (await readRecord(context.state, name))?.waiting?.index
+    if (only.count === 0 && !(index && index.evicted.parked > 0)) return result(0, false)
     try {
-      await changeStopped(context, parked.name, effect, (state) =>
-        how === 'skip'
-          ? skipParked(state, parked.key as string, only)
-          : retryParked(state, parked.key, only),
+      const changed = await changeStopped<number | boolean>(context, name, effect, (state) =>
+        how === 'skip' ? skipParked(state, key as string, only) : retryParked(state, key, only),
       )
-      return only.count
+      return result(changed && only.count, false)
     } catch (error) {
       if (!hasCode(error, 'ERR_CONSUMER_RUNNING')) throw error
       // The owner did not respond. If it is only frozen, it may still carry out the request later.
+      isFirst = false
       until ??= now() + UNPARK_MS
       if (now() >= until) throwUnknown(error)
     }
@@ -204,12 +239,12 @@ async function selectParked(
 }
 
 /** Loads the state of a stopped consumer for a change, and prevents the consumer from starting meanwhile. */
-function changeStopped(
+function changeStopped<T>(
   context: ConsumerContext,
   name: string,
   { fencingTokens }: Effect,
-  change: (state: ConsumerState) => Promise<unknown>,
-): Promise<void> {
+  change: (state: ConsumerState) => Promise<T>,
+): Promise<T> {
   return context.owners.whileStopped(name, async (tokens) => {
     const stored = await knownRecord(context.state, name)
     const record = { ...stored, owner: context.owners.revoked(name, stored.owner) }
@@ -219,7 +254,7 @@ function changeStopped(
     await state.restore()
     // Otherwise the next writer would let a disconnected owner continue from its outdated memory.
     if (record.owner !== stored.owner) await state.save('always')
-    await change(state)
+    return change(state)
   })
 }
 

@@ -4,8 +4,9 @@
 import type { StoreContext } from '../../log/context.js'
 import { readEvents } from '../../log/read/by-position.js'
 import { readHead } from '../../log/read/single-events.js'
-import type { Parked } from '../../types/index.js'
+import type { Parked, ParkedOptions } from '../../types/index.js'
 import { type CheckedDue, dueFieldOf, dueTimeOf } from './due.js'
+import { shownError } from './state/erasure.js'
 import { eventsOfKey, type KeyRecord } from './state/key.js'
 import { type ConsumerRecord, type KeyPage, listKeys, readKeys } from './state/records.js'
 import type { ConsumerState } from './state/state.js'
@@ -29,6 +30,10 @@ const selected =
     parkedAt <= (only?.parkedUpTo ?? parkedAt) &&
     position === (only?.position ?? position)
 
+/** The order in which the state log lists names. */
+const compareKeys = (one: string, other: string): number =>
+  Buffer.compare(Buffer.from(one), Buffer.from(other))
+
 /** Lists the saved records of all parked keys, or of one. */
 export async function* parkedKeys(
   { state }: StoreContext,
@@ -37,7 +42,8 @@ export async function* parkedKeys(
   key?: string,
 ): AsyncGenerator<KeyPage, void> {
   // If no parked key was evicted, the index names them all, so the records of evicted retries need not be read.
-  const cached = waiting?.index?.evicted.parked === 0 ? waiting.index.cached.toSorted() : undefined
+  const cached =
+    waiting?.index?.evicted.parked === 0 ? waiting.index.cached.toSorted(compareKeys) : undefined
   const known = key === undefined ? cached : [key]
   const pages = known ? [readKeys(state, name, since, known)] : listKeys(state, name, since)
   for await (const page of pages) yield page.filter(([, { parkedAt }]) => parkedAt !== undefined)
@@ -51,16 +57,34 @@ export async function* listParked(
   context: StoreContext,
   name: string,
   consumer: ConsumerRecord,
+  { after, position: only, limit = Infinity }: ParkedOptions,
 ): AsyncGenerator<Parked[], void> {
-  const describe = async ([key, record]: KeyPage[number]): Promise<Parked> => {
-    const { position, attempts, error, errorSummary, parkedAt = 0 } = record
-    const waiting = await eventsOfKey(context.session, consumer, key, { after: position }).count()
-    const summary = errorSummary && { errorSummary }
-    return { key, position, waiting, attempts, error, ...summary, parkedAt: new Date(parkedAt) }
+  const { session } = context
+  const describe = async ([key, record]: KeyPage[number], entity?: string): Promise<Parked> => {
+    const { position, attempts, errorSummary, parkedAt = 0 } = record
+    const waiting = await eventsOfKey(session, consumer, key, { after: position }).count()
+    const error = await shownError(context, consumer, key, record)
+    const known = { key, position, ...(entity !== undefined && { entity }), waiting, attempts }
+    return { ...known, error, ...(errorSummary && { errorSummary }), parkedAt: new Date(parkedAt) }
   }
-  for await (const page of parkedKeys(context, name, consumer)) {
-    yield Promise.all(page.slice(0, 1).map(describe))
-    yield Promise.all(page.slice(1).map(describe))
+  const describeAll = async (keys: KeyPage): Promise<Parked[]> => {
+    if (consumer.order === 'entity') return Promise.all(keys.map((one) => describe(one, one[0])))
+    const positions = keys.map(([, { position }]) => position)
+    // A dead letter has to be listed, and skipped, even if its event cannot be read.
+    const events = await readEvents(session, positions, false).catch(() => [])
+    return Promise.all(keys.map((one, nth) => describe(one, events[nth]?.entity)))
+  }
+  const isWanted = ([key, { position }]: KeyPage[number]): boolean =>
+    (after === undefined || compareKeys(key, after) > 0) && position === (only ?? position)
+  // A process that shares the directory learns of a deletion only when it reads.
+  await readHead(session)
+  let left = limit
+  for await (const found of parkedKeys(context, name, consumer)) {
+    const page = found.filter(isWanted).slice(0, left)
+    yield describeAll(page.slice(0, 1))
+    yield describeAll(page.slice(1))
+    left -= page.length
+    if (left === 0) return
   }
 }
 

@@ -2,6 +2,7 @@
 
 import type { DueEntry, DueQueue } from '../../log/state/due-queue.js'
 import type { WorkerInfo } from '../../types/index.js'
+import type { KeyRecord } from './state/key.js'
 import type { WaitingSummary } from './state/records.js'
 
 /** What an owner reports to the writer. */
@@ -15,6 +16,8 @@ export interface OwnerProgress {
   readonly parked: number
   readonly error: string | undefined
   readonly errorSummary?: string | undefined
+  /** The key that has this error, with its record if the owner has that in memory. */
+  readonly failed?: { readonly key: string; readonly record?: KeyRecord | undefined } | undefined
   readonly wait?: WaitingSummary['wait']
   readonly paused: boolean
   /** The timers that are due, and neither done nor parked. */
@@ -26,6 +29,7 @@ export interface OwnerProgress {
 
 interface ProgressInputs extends Pick<OwnerProgress, 'position' | 'missed' | 'paused' | 'workers'> {
   readonly waiting: WaitingSummary
+  readonly recordOf?: (key: string) => KeyRecord | undefined
   /** How many keys in the window have been delivered to a handler. */
   readonly started: number
   /** The due timers that have left the queue but have not been delivered. Undefined for a consumer without timers. */
@@ -35,12 +39,14 @@ interface ProgressInputs extends Pick<OwnerProgress, 'position' | 'missed' | 'pa
 export async function progressOf(
   timers: DueQueue,
   now: number,
-  { waiting, started, unstarted, ...rest }: ProgressInputs,
+  { waiting, recordOf, started, unstarted, ...rest }: ProgressInputs,
 ): Promise<OwnerProgress> {
   const { parked, first = Infinity, newest, wait } = waiting
   const { error, errorSummary } = newest ?? {}
   const unfinished = waiting.unfinished + started
-  const common = { ...rest, unfinished, parked, error, errorSummary, wait }
+  const record = newest && recordOf?.(newest.key)
+  const failed = newest && { key: newest.key, record: record && { ...record, backfill: undefined } }
+  const common = { ...rest, unfinished, parked, error, errorSummary, failed, wait }
   if (unstarted === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
   const scheduled = timers.size + unstarted.length
   return {

@@ -28,7 +28,18 @@ import { appendEffects, createConsumer, receiveEvents, settleEvents } from './wo
 
 const CONSUMER = inPath('name', { ...nameOf(256), examples: ['jobs'] }, 'The name of the consumer.')
 const NO_CONSUMER = { 404: 'No consumer has this name.' }
-const KEYS = json('The number of keys that resume.', objectOf({ keys: COUNT }))
+const KEYS = json(
+  'The number of keys that resume, and whether the consumer is running. If it is not, they resume with its next run.',
+  objectOf({ keys: COUNT, running: { type: 'boolean' } }),
+)
+const POSITION = about(
+  COUNT,
+  "The position of the key's parked event. If that event is no longer parked, the request is refused.",
+)
+const UNPARK_PROBLEMS = {
+  ...NO_CONSUMER,
+  409: 'The event at this position is not parked, or the consumer cannot be changed now.',
+}
 const WRITE_PROBLEMS = {
   409: 'The consumer runs with consume(), or the store is read-only.',
   507: 'The disk is full.',
@@ -54,8 +65,13 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     right: 'read',
     id: 'parked',
     summary: 'Lists what a consumer has parked',
-    parameters: [CONSUMER, LIMIT],
-    answers: { 200: json('The parked keys.', listOf(ref('Parked'))) },
+    parameters: [
+      CONSUMER,
+      query('after', TEXT, 'The last key of the previous page.'),
+      query('position', COUNT, 'Lists only the event at this position, if it is parked.'),
+      LIMIT,
+    ],
+    answers: { 200: json('The parked events, by key.', listOf(ref('Parked'))) },
     problems: NO_CONSUMER,
     answer: listParked,
   },
@@ -66,9 +82,9 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     id: 'retry',
     summary: 'Delivers parked events again, of one key or of all',
     parameters: [CONSUMER],
-    body: jsonBody(onlyOf({ 'key?': TEXT }), false),
+    body: jsonBody(onlyOf({ 'key?': TEXT, 'position?': POSITION }), false),
     answers: { 200: KEYS },
-    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    problems: UNPARK_PROBLEMS,
     answer: retryParked,
   },
   {
@@ -78,9 +94,9 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     id: 'skip',
     summary: 'Skips the parked event of a key',
     parameters: [CONSUMER],
-    body: jsonBody(onlyOf({ key: TEXT })),
+    body: jsonBody(onlyOf({ key: TEXT, 'position?': POSITION })),
     answers: { 200: KEYS },
-    problems: { ...NO_CONSUMER, 409: 'The consumer cannot be changed now.' },
+    problems: UNPARK_PROBLEMS,
     answer: skipParked,
   },
   {

@@ -2,6 +2,8 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
+import { parkedEvent } from '../../base/validate/parked.js'
+import { wellFormed } from '../../base/validate/text.js'
 import type { ConsumerInfo } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'
@@ -51,30 +53,40 @@ export async function deleteConsumer({ store, exchange, parameters }: HttpCall):
 }
 
 export async function listParked(call: HttpCall): Promise<void> {
-  let left = countOf(call.parameters, 'limit') ?? Number.POSITIVE_INFINITY
-  const name = await nameOf(call)
-  async function* first() {
-    if (left === 0) return
-    for await (const parked of call.store.consumers.parked(name)) {
-      yield parked
-      // Asking for one more could read a whole page.
-      if (--left === 0) return
-    }
+  const { store, exchange, parameters } = call
+  const options = {
+    after: parameters.get('after') ?? undefined,
+    position: countOf(parameters, 'position'),
+    limit: countOf(parameters, 'limit'),
   }
-  await sendList(call.exchange, first())
+  await sendList(exchange, store.consumers.parked(await nameOf(call), options))
 }
+
+const keyMissing = () =>
+  invalidArgument('body.key', 'is missing: pass the entity or scope that is parked')
 
 export async function retryParked(call: HttpCall): Promise<void> {
-  const { key } = await readObject(call.exchange, ['key'])
-  const keys = await call.store.consumers.retry(await nameOf(call), key as string | undefined)
-  call.exchange.json(200, { keys })
+  const { store, exchange } = call
+  const { key, position } = await readObject(exchange, ['key', 'position'])
+  if (key === undefined && position !== undefined) throw keyMissing()
+  const { name, running } = await consumerOf(call)
+  const result =
+    position === undefined
+      ? { keys: await store.consumers.retry(name, optionalKey(key)), running }
+      : { keys: 1, ...(await store.consumers.retry(name, parkedEvent({ key, position }))) }
+  exchange.json(200, result)
 }
 
+const optionalKey = (key: unknown) => (key === undefined ? undefined : wellFormed(key, 'key'))
+
 export async function skipParked(call: HttpCall): Promise<void> {
-  const { key } = await readObject(call.exchange, ['key'])
-  if (key === undefined) {
-    throw invalidArgument('body.key', 'is missing: pass the entity or scope that is parked')
-  }
-  await call.store.consumers.skip(await nameOf(call), key as string)
-  call.exchange.json(200, { keys: 1 })
+  const { store, exchange } = call
+  const { key, position } = await readObject(exchange, ['key', 'position'])
+  if (key === undefined) throw keyMissing()
+  const { name, running } = await consumerOf(call)
+  const result =
+    position === undefined
+      ? await store.consumers.skip(name, wellFormed(key, 'key')).then(() => ({ running }))
+      : await store.consumers.skip(name, parkedEvent({ key, position }))
+  exchange.json(200, { keys: 1, ...result })
 }

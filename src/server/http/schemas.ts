@@ -282,6 +282,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
   Parked: objectOf({
     key: TEXT,
     position: COUNT,
+    'entity?': TEXT,
     waiting: COUNT,
     attempts: COUNT,
     error: TEXT,

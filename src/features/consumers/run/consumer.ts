@@ -130,6 +130,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
       progressOf(state.timers, context.time.now() + state.clockOffset, {
         position: this.position,
         waiting: waiting.summary('memory'),
+        recordOf: (key) => waiting.get(key)?.record,
         missed: {
           events: state.missed + this.#reader.follower.missed.found,
           upTo: waiting.logReadTo,

@@ -37,3 +37,15 @@ export async function withoutDeleted(
   const read = { deletionEpoch: record.errorEpoch ?? 0, version: next.version }
   return (await isOutdated(session, read, next.entity)) ? { ...record, error: ERASED } : record
 }
+
+/** Returns the message that readers get. A deletion or a redaction hides it at once, before the record is saved again. */
+export async function shownError(
+  context: StoreContext,
+  consumer: EventSelection,
+  key: string,
+  record: KeyRecord,
+): Promise<string> {
+  const { error, isExpiry, isOwnMessage } = record
+  if (error === '' || isExpiry || isOwnMessage) return error
+  return (await withoutDeleted(context, consumer, key, record)) === record ? error : ERASED
+}

@@ -1,0 +1,112 @@
+import { describe, expect, test } from 'vitest'
+import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+
+const ADA = 'ada@example.org'
+const QUIET = { from: 'start', onParked() {}, onRetry() {} } as const
+const refuse = ({ payload }: RecordedEvent) => {
+  throw new PermanentError(`Cannot mail ${JSON.stringify(payload)}.`)
+}
+const mail = (entity: string) => ({ entity, fact: 'mail', payload: { to: ADA } })
+const listed = (store: Store) => store.consumers.parked('c').toArray()
+
+async function parking(entities: readonly string[], options: object = {}) {
+  const store = await openStore(temporaryFolder())
+  await store.append(entities.map(mail))
+  const consumer = await store.consume('c', { fact: 'mail' }, refuse, { ...QUIET, ...options })
+  await consumer.upTo()
+  return { store, consumer }
+}
+
+describe('an action that names an event', () => {
+  test.each(['retry', 'skip'] as const)("does not %s the key's next event", async (how) => {
+    const { store, consumer } = await parking(['a', 'a'])
+    const seen = { key: 'a', position: 0 }
+    expect(await store.consumers.skip('c', seen)).toEqual({ running: true })
+    await consumer.upTo()
+    const next = await listed(store)
+    expect(next).toMatchObject([{ position: 1 }])
+    await expect(store.consumers[how]('c', seen)).rejects.toMatchObject({
+      code: 'ERR_NOT_PARKED',
+      reason: 'finished',
+      position: 0,
+      written: false,
+    })
+    expect(await listed(store)).toEqual(next)
+  })
+
+  test('says that the consumer is stopped, and that a retry is pending', async () => {
+    const { store, consumer } = await parking(['a'])
+    await consumer.close()
+    for (const letter of await listed(store))
+      expect(await store.consumers.retry('c', letter)).toEqual({ running: false })
+    await expect(store.consumers.skip('c', { key: 'a', position: 0 })).rejects.toMatchObject({
+      reason: 'unfinished',
+    })
+  })
+
+  test.each(['running', 'stopped'])('succeeds once among several, while %s', async (state) => {
+    const { store, consumer } = await parking(['a', 'a'])
+    if (state === 'stopped') await consumer.close()
+    const skip = () => store.consumers.skip('c', { key: 'a', position: 0 })
+    const results = await Promise.allSettled([skip(), skip(), skip()])
+    expect(results.map((one) => one.status === 'fulfilled' || one.reason.code).sort()).toEqual([
+      'ERR_NOT_PARKED',
+      'ERR_NOT_PARKED',
+      true,
+    ])
+  })
+
+  test('needs its position', async () => {
+    const { store } = await parking(['a'])
+    await expect(store.consumers.skip('c', { key: 'a' } as never)).rejects.toMatchObject({
+      argument: 'position',
+    })
+  })
+})
+
+test('dead letters are listed in pages, and found by position', async () => {
+  const keys = [...Array.from({ length: 60 }, (_, nth) => `e:${nth + 10}`), '\uffee', '😀']
+  const { store } = await parking(keys)
+  const found: string[] = []
+  for (let before = -1; found.length > before; ) {
+    before = found.length
+    const page = await store.consumers.parked('c', { after: found.at(-1), limit: 61 }).toArray()
+    expect(page.length).toBeLessThanOrEqual(61)
+    found.push(...page.map(({ key }) => key))
+  }
+  expect(found).toEqual(keys)
+  const at = (position: number) => store.consumers.parked('c', { position }).toArray()
+  expect([await at(55), await at(62)]).toMatchObject([[{ key: 'e:65' }], []])
+})
+
+test('a dead timer has its entity', async () => {
+  const { store } = await parking(['a'], { due: {} })
+  expect(await listed(store)).toMatchObject([{ key: '0', entity: 'a' }])
+})
+
+describe.each([
+  ['a running consumer', {}, false],
+  ['a stopped consumer', {}, true],
+  ['a timer', { due: {} }, false],
+  ['a worker', { distribute: true }, false],
+])('the error of %s', (_, options, isStopped) => {
+  test.each([
+    ['redacted', (store: Store) => store.redact('a', { members: ['payload.to'] })],
+    ['deleted', (store: Store) => store.delete('a')],
+  ])('is hidden as soon as its event is %s', async (_, hide) => {
+    const { store, consumer } = await parking(['a'], options)
+    if (isStopped) await consumer.close()
+    const { consumers } = store
+    const quoting = async () =>
+      [await consumers.get('c'), await store.problems(), await listed(store)].map((shown) =>
+        JSON.stringify(shown).includes(ADA),
+      )
+    await store.append({ entity: 'other', fact: 'f' })
+    await store.delete('other')
+    expect(await quoting()).toEqual([true, true, true])
+    await hide(store)
+    expect(await quoting()).toEqual([false, false, false])
+    expect(await listed(store)).toMatchObject([{ error: expect.stringContaining('was erased') }])
+  })
+})
