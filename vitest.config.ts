@@ -31,7 +31,7 @@ const SIMULATION = '__test__/simulation/simulation.test.ts'
 /** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
 const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming executing deleting
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
-  erasing-states redacting-tags indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
+  erasing-states redacting-tags undoing indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal declarations clear-data changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order
   holds projection-deletions saved-errors sql-replays undecryptable removal-warnings up-to used-ids fold-mistakes trusted-states hidden-fields missing-fields problems dead-letters`
 const OVER_RPC = {

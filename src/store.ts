@@ -1464,10 +1464,14 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    *
    * @param id The id of the deletion, from `delete()`, `redact()` or `deletions()`.
    * @param options `partial` accepts the loss of a state that was saved since, and is the only record of expired events.
+   *   `dryRun` reports what would be restored and which states would be lost, and changes nothing.
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the deletion does not exist, was already undone, was purged by a
    *   compaction, or was made by a retention rule. `ERR_HISTORY_HIDDEN` if it would destroy a state, unless `partial` is set.
    */
-  async undelete(id: string, options?: Pick<DeleteOptions, 'partial'>): Promise<Deleted> {
+  async undelete(
+    id: string,
+    options?: Pick<DeleteOptions, 'partial' | 'dryRun'>,
+  ): Promise<Deleted> {
     return await undeleteEvents(Store.#contextOf(this, 'undelete'), id, options)
   }
 

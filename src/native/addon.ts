@@ -404,6 +404,8 @@ export interface NativeRedaction {
   readonly members: readonly string[]
   readonly tags: readonly string[]
   readonly allTags: boolean
+  /** Whether the whole payload and metadata are removed beside the tags. */
+  readonly content: boolean
 }
 
 /** A retention rule, without its filter. */
@@ -575,6 +577,8 @@ export interface NativeStore {
     redaction: NativeRedaction | null,
     queries: readonly Uint8Array[],
   ): Promise<boolean[]>
+  /** Returns the result that `undelete()` would have, as JSON. */
+  wouldUndelete(id: Uint8Array): Promise<string>
   /** Returns whether `undelete()` would restore events that a packed query may match. */
   wouldRestore(id: Uint8Array, query: Uint8Array): Promise<boolean>
   /**

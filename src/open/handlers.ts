@@ -14,7 +14,12 @@ import * as consumers from '../features/consumers/managing.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere, unpurgedHere } from '../features/deletion/compact.js'
-import { deleteHere, dryRunHere, undeleteHere } from '../features/deletion/delete.js'
+import {
+  deleteHere,
+  dryRunHere,
+  undeleteDryRunHere,
+  undeleteHere,
+} from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
 import { bindVault, readBinding, replaceBinding } from '../features/encryption/binding-record.js'
 import * as bindingCalls from '../features/encryption/calls.js'
@@ -194,6 +199,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handleOnce(deletionCalls.UNDELETE, (context, ...args) =>
     context.declaration.undeletions.run(() => undeleteHere(context, ...args)),
   ),
+  handle(deletionCalls.UNDELETE_DRY_RUN, undeleteDryRunHere),
   handle(deletionCalls.READ_UNPURGED, unpurgedHere),
   handleOnce(deletionCalls.COMPACT, async (context, compaction, effect, call) => {
     const compacted = await compactHere(context, compaction, call)

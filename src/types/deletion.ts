@@ -47,13 +47,17 @@ export interface RedactOptions extends DeleteOptions {
    */
   readonly members?: readonly string[] | undefined
   /**
-   * The tags to remove, or `true` for all of them. The payload and metadata then stay, apart from any `members`. A
-   * redacted tag no longer reserves a unique value.
+   * The tags to remove, or `true` for all of them. The payload and metadata then stay, apart from any `members`, unless you
+   * set `content`. A redacted tag no longer reserves a unique value.
    *
    * The tombstone keeps a hash of each listed tag, so anyone who has the files can test a guess against it. With
    * `true`, it keeps no hashes.
    */
   readonly tags?: readonly string[] | true | undefined
+  /**
+   * Removes the whole payload and metadata as well as the `tags`, in one redaction. It cannot be combined with `members`.
+   */
+  readonly content?: boolean | undefined
 }
 
 /** The result of {@link Store.delete}, {@link Store.redact} or {@link Store.undelete}. */
@@ -105,6 +109,8 @@ export interface Deletion extends Omit<Deleted, 'lostStates' | 'lostReadModels' 
   readonly members?: readonly string[]
   /** The number of tags that a redaction removed, or `'all'`. The tags themselves are not kept. */
   readonly tags?: number | 'all'
+  /** Set if a redaction of tags also removed the whole payload and metadata. */
+  readonly content?: true
   /** The name of the retention rule, if `kind` is `'retention'`. */
   readonly rule?: string
 }

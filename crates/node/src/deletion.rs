@@ -50,14 +50,17 @@ pub struct NativeRedaction {
     pub members: Vec<String>,
     pub tags: Vec<String>,
     pub all_tags: bool,
+    /// Whether the whole payload and metadata are removed beside the tags.
+    pub content: bool,
 }
 
 fn removal_of(store: &Store, redaction: Option<NativeRedaction>) -> Removal {
-    let Some(NativeRedaction { members, tags, all_tags }) = redaction else {
+    let Some(NativeRedaction { members, tags, all_tags, content }) = redaction else {
         return Removal::Delete;
     };
     let tags = if all_tags { vec![Field::AllTags] } else { store.tag_fields(&tags) };
-    Removal::Redact(members.into_iter().map(Field::at).chain(tags).collect())
+    let content = (content && !tags.is_empty()).then_some(Field::Content);
+    Removal::Redact(members.into_iter().map(Field::at).chain(content).chain(tags).collect())
 }
 
 /// Describes a fold's state, so that the engine can decide which expired events it depends on.
@@ -378,6 +381,14 @@ impl NativeStore {
             store.would_change(&*read?, &removal_of(&store, redaction), &queries?)
         };
         Work::once(self.has_cold(), ask, |changed| changed)
+    }
+
+    /// Returns the result that `undelete()` would have, as JSON.
+    #[napi(catch_unwind)]
+    pub fn would_undelete(&self, id: &[u8]) -> AsyncWork<String, String> {
+        let (store, id) = (self.engine(), id.first_chunk().copied().unwrap_or_default());
+        let ask = move || store?.would_undelete(id).map(|undone| deleted_json(&undone));
+        Work::once(self.has_cold(), ask, |text| text)
     }
 
     /// Returns whether `undelete()` would restore events that a packed query may match.

@@ -24,6 +24,10 @@ export const redact = command({
       type: 'boolean',
       help: 'hide all tags, instead of the whole payload and metadata',
     },
+    content: {
+      type: 'boolean',
+      help: 'hide the whole payload and metadata as well as the tags',
+    },
     archive: {
       type: 'string',
       value: 'FILE',
@@ -53,14 +57,17 @@ The events stay in the log, and no reader sees the hidden parts. Those stay in t
 'tetralog compact'.`,
   manual: ['docs/concepts/deletion.md', 'docs/guides/erase-a-person.md'],
   run(call) {
-    const members = call.values.member
+    const { member: members, content } = call.values
     const tags = call.values['remove-all-tags'] || call.values['remove-tag']
     const ofTags = tags === true ? ['all tags'] : (tags ?? []).map((tag) => `the tag '${tag}'`)
     const what =
-      [...(members ?? []).map((name) => `'${name}'`), ...ofTags].join(', ') ||
-      'payload and metadata'
+      [
+        ...(content ? ['payload and metadata'] : []),
+        ...(members ?? []).map((name) => `'${name}'`),
+        ...ofTags,
+      ].join(', ') || 'payload and metadata'
     return runDeletionCommand(call, {
-      hide: (store, match, options) => store.redact(match, { ...options, members, tags }),
+      hide: (store, match, options) => store.redact(match, { ...options, members, tags, content }),
       noun: 'redaction',
       isListed: ({ kind }) => kind === 'redact',
       found: [

@@ -19,6 +19,8 @@ export interface Removal {
   readonly members: string[] | null
   /** The tags to redact, or true for all. */
   readonly tags?: readonly string[] | true | undefined
+  /** Whether the whole payload and metadata are redacted beside the tags. */
+  readonly content?: boolean
   /** The name of the caller's token. A server sets it, and overwrites whatever the client sent. */
   readonly by?: string | undefined
   /** The packed append to store in the same commit, or null for a dry run. */
@@ -57,6 +59,15 @@ export const UNDELETE: CallDeclaration<Undeletion, Deleted> = {
   action: 'undelete()',
   decides: true,
   hides: true,
+}
+
+/** Takes the id of a deletion or redaction. */
+export const UNDELETE_DRY_RUN: CallDeclaration<Uint8Array, Deleted> = {
+  name: 'undeleteDryRun',
+  action: 'A dry run of undelete()',
+  right: 'read',
+  lasts: 'long',
+  decides: true,
 }
 
 export interface Compaction {

@@ -38,7 +38,14 @@ import { refreshProjections } from '../folds/deletion-watch.js'
 import { exportEvents } from '../transfer/export.js'
 import { recordingAuthor } from './authors.js'
 import { positionOfOnly, withEntitiesOfIds } from './by-id.js'
-import { DELETE, DELETE_DRY_RUN, type Removal, UNDELETE, type Undeletion } from './calls.js'
+import {
+  DELETE,
+  DELETE_DRY_RUN,
+  type Removal,
+  UNDELETE,
+  UNDELETE_DRY_RUN,
+  type Undeletion,
+} from './calls.js'
 import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
@@ -67,13 +74,23 @@ export async function redactEvents(
   subject: unknown,
   options: unknown,
 ): Promise<Deleted> {
-  const { members, tags, ...fields } = readFields(options ?? {}, 'options', [
-    ...KEYS,
-    'members',
-    'tags',
-  ])
+  const {
+    members,
+    tags,
+    content = false,
+    ...fields
+  } = readFields(options ?? {}, 'options', [...KEYS, 'members', 'tags', 'content'])
   const names = members === undefined ? [] : checkMembers(members)
-  const parts = { members: names, ...(tags !== undefined && { tags: tagsOf(tags) }) }
+  const parts = {
+    members: names,
+    ...(tags !== undefined && { tags: tagsOf(tags) }),
+    content: boolean(content, 'options.content'),
+  }
+  if (parts.content && members !== undefined)
+    throw invalidArgument(
+      'options.members',
+      'cannot be combined with content, which removes all members: leave one out',
+    )
   return tracedUnlessDry(context, 'redact', fields, () => hide(context, subject, fields, parts))
 }
 
@@ -98,7 +115,7 @@ async function hide(
   context: StoreContext,
   subject: unknown,
   fields: Fields<(typeof KEYS)[number]>,
-  parts: Pick<Removal, 'members' | 'tags'>,
+  parts: Pick<Removal, 'members' | 'tags' | 'content'>,
 ): Promise<Deleted> {
   const { session, queue, order, writer } = context
   const upTo = optionalInteger(fields.upTo, 'options.upTo')
@@ -210,8 +227,22 @@ export async function deleteHere(
   { signal, isRepeated = false }: Call,
 ): Promise<Deleted> {
   const { addon, wakeUps } = context.session
-  const { spec, selection, partial = false, members, tags = [], append, id } = removal
-  const redaction = members && { members, tags: tags === true ? [] : tags, allTags: tags === true }
+  const {
+    spec,
+    selection,
+    partial = false,
+    members,
+    tags = [],
+    content = false,
+    append,
+    id,
+  } = removal
+  const redaction = members && {
+    members,
+    tags: tags === true ? [] : tags,
+    allTags: tags === true,
+    content,
+  }
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
@@ -273,8 +304,13 @@ export async function undeleteEvents(
   options: unknown,
 ): Promise<Deleted> {
   const { path, order, writer, durability } = context
-  const { partial = false } = readFields(options ?? {}, 'options', ['partial'])
+  const { partial = false, dryRun = false } = readFields(options ?? {}, 'options', [
+    'partial',
+    'dryRun',
+  ])
   const undeletion = { id: uuidBytes(id), partial: boolean(partial, 'options.partial') }
+  if (boolean(dryRun, 'options.dryRun'))
+    return order.run(() => writer.call(UNDELETE_DRY_RUN, undeletion.id))
   const undelete = () =>
     writer.call(UNDELETE, undeletion).finally(() => refreshProjections(context))
   return traced(channels.deletion, { path, kind: 'undelete' }, () =>
@@ -291,12 +327,7 @@ export async function undeleteHere(
   const { addon } = context.session
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
   const stored = isRepeated ? await addon.decision(id, true) : null
-  if (stored === null && addon.hasExpired && !partial) {
-    const uuid = readUuid(id, 0)
-    for await (const one of deletionReading(context))
-      if (one.id === uuid && one.kind !== 'retention')
-        refuseLosses(await lossesOfUndeletion(context, id, one, atRisk))
-  }
+  if (stored === null && !partial) refuseLosses(await lossesOfUndeletion(context, id, atRisk))
   const plan = async (records: ReadonlyMap<string, TablesRecord>) => {
     const uuid = readUuid(id, 0)
     let restored: [number, number] = [0, addon.newest()]
@@ -311,6 +342,16 @@ export async function undeleteHere(
     stored ??
     (await withNotes(context, fencingTokens, plan, (tokens) => addon.undelete(id, tokens)))
   return resultOf(context, resultJson, atRisk)
+}
+
+export async function undeleteDryRunHere(
+  context: DeletionContext,
+  id: Uint8Array,
+): Promise<Deleted> {
+  const { addon } = context.session
+  const { atRisk: _, ...restored } = parseJson(await addon.wouldUndelete(id)) as DeletedWithRisk
+  const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
+  return { ...restored, ...(await lossesOfUndeletion(context, id, atRisk)) }
 }
 
 /** Adds the lost states and projections to the engine's result. `wouldChange` is passed for a dry run. */

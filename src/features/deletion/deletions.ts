@@ -45,7 +45,10 @@ export async function expiredFacts(session: Session): Promise<string[]> {
 
 const ALL_TAGS = 2 ** 32 - 1
 
-type Extent = Pick<Deletion, 'firstPosition' | 'lastPosition' | 'members' | 'tags' | 'rule'>
+type Extent = Pick<
+  Deletion,
+  'firstPosition' | 'lastPosition' | 'members' | 'tags' | 'content' | 'rule'
+>
 
 /** Receives the whole text of a rule in a tombstone, which docs/format.md describes. */
 type RuleListener = (text: string) => void
@@ -85,6 +88,7 @@ class Extents {
     const firstPosition = this.#take(8).readDoubleLE()
     const lastPosition = this.#take(8).readDoubleLE()
     const tags = this.#count()
+    const content = this.#take(1).readUInt8() === 1
     const names = Array.from({ length: this.#count() }, () => this.#take(this.#count()).toString())
     if (kind === 'retention') onRule?.(names.join())
     return {
@@ -93,6 +97,7 @@ class Extents {
       ...(kind === 'retention' && { rule: names.join().replace(/\0[^\0]*\0[^\0]*$/, '') }),
       ...(kind === 'redact' && names.length > 0 && { members: names }),
       ...(tags > 0 && { tags: tags === ALL_TAGS ? 'all' : tags }),
+      ...(content && { content }),
     }
   }
 

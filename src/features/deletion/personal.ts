@@ -44,11 +44,11 @@ export async function withoutSearches(
 export async function checkRedaction(
   session: Session,
   filters: readonly CheckedFilter[],
-  { members: paths, tags }: Pick<Removal, 'members' | 'tags'>,
+  { members: paths, tags, content }: Pick<Removal, 'members' | 'tags' | 'content'>,
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
   const { personal } = session
-  if (personal === undefined || paths === null || paths.includes(ENVELOPE_MEMBER)) return
+  if (personal === undefined || paths === null || content || paths.includes(ENVELOPE_MEMBER)) return
   const members = fieldsOf(paths)
   if (members.length === 0 && tags !== true && !tags?.some(isIndexTag)) return
   const isLost = (tag: string) => isIndexTag(tag) && (tags === true || tags?.includes(tag))

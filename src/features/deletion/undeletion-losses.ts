@@ -1,6 +1,7 @@
 // Predicts the states that an undeletion destroys: those that were made without the deleted events, and cannot be rebuilt
 // because others have expired.
 
+import { readUuid } from '../../log/codec/uuid.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { querySpec } from '../../log/read/spec.js'
@@ -9,17 +10,32 @@ import type { Deleted, Deletion } from '../../types/index.js'
 import { newestHeldAlone } from '../snapshots/encrypted.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import type { DeletionContext } from './context.js'
+import { deletionReading } from './deletions.js'
 import type { StateAtRisk } from './lost-projections.js'
 
 /** How far the clock of a process that saves a state may be behind the writer's. */
 const SKEW_MS = 60_000
 
+type Losses = Pick<Deleted, 'lostStates' | 'lostReadModels'>
+
 export async function lossesOfUndeletion(
+  context: DeletionContext,
+  id: Uint8Array,
+  projections: readonly StateAtRisk[],
+): Promise<Losses> {
+  if (!context.session.addon.hasExpired) return {}
+  const uuid = readUuid(id, 0)
+  for await (const one of deletionReading(context))
+    if (one.id === uuid && one.kind !== 'retention') return lossesOf(context, id, one, projections)
+  return {}
+}
+
+async function lossesOf(
   context: DeletionContext,
   id: Uint8Array,
   { at }: Deletion,
   projections: readonly StateAtRisk[],
-): Promise<Pick<Deleted, 'lostStates' | 'lostReadModels'>> {
+): Promise<Losses> {
   const { session, state } = context
   const [lostStates, lostReadModels] = [new Set<string>(), new Set<string>()]
   const mayChange = (filters: readonly CheckedFilter[], asOf: number): Promise<boolean> =>
@@ -39,5 +55,8 @@ export async function lossesOfUndeletion(
       if (isLost) lostStates.add(entity)
     }
   }
-  return { lostStates: [...lostStates], lostReadModels: [...lostReadModels] }
+  return {
+    ...(lostStates.size > 0 && { lostStates: [...lostStates] }),
+    ...(lostReadModels.size > 0 && { lostReadModels: [...lostReadModels] }),
+  }
 }

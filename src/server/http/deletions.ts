@@ -117,6 +117,7 @@ export const DELETION_ROUTES: readonly Route[] = [
         "Members of payload and metadata, by name or by a path such as 'payment.card'.",
       ),
       'tags?': about({ anyOf: [NAMES, { const: true }] }, 'These tags, or all.'),
+      'content?': about(FLAG, 'The whole payload and metadata, as well as the tags.'),
     },
   ),
   {
@@ -148,6 +149,7 @@ export const DELETION_ROUTES: readonly Route[] = [
     parameters: [
       inPath('id', UUID, 'Its id.'),
       query('partial', FLAG, 'Goes ahead although states then lack expired events.'),
+      query('dryRun', FLAG, 'Only counts.'),
     ],
     answers: DELETED,
     problems: { ...WRITE_PROBLEMS, 400: 'It is not in force, or cannot be undone.' },
@@ -156,6 +158,7 @@ export const DELETION_ROUTES: readonly Route[] = [
         call,
         await call.store.undelete(call.parameters.get('id') as string, {
           partial: flagOf(call.parameters, 'partial'),
+          dryRun: flagOf(call.parameters, 'dryRun'),
         }),
       ),
   },

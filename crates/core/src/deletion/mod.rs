@@ -143,7 +143,7 @@ fn having(
             Ok(false) => {}
             Ok(true) => having.push(position),
             // Redact a damaged event too, because a repair may restore its content.
-            Err(Error::Corrupt { .. }) if fields.is_empty() => having.push(position),
+            Err(Error::Corrupt { .. }) if Field::is_whole(fields) => having.push(position),
             Err(error) => return Err(error),
         }
     }
@@ -158,9 +158,8 @@ fn still_having(
     mut positions: Positions,
     cancel_check: CancelCheck<'_>,
 ) -> Result<Positions> {
-    if fields.is_empty() {
-        return Ok(positions);
-    }
+    let content = [Field::Content];
+    let parts = if fields.is_empty() { content.as_slice() } else { fields };
     let mut without = Vec::new();
     for (nth, position) in (0_u64..).zip(positions.common(view.tombstones().redacted()).iter()) {
         if nth.is_multiple_of(CANCEL_CHECK_EVENTS) {
@@ -168,15 +167,15 @@ fn still_having(
         }
         let lists = view.tombstones().redactions_of(position);
         let lists: Vec<&[Field]> = lists.filter(|list| *list != fields).collect();
-        let is_whole = lists.iter().any(|list| list.is_empty());
+        let is_whole = lists.iter().any(|list| Field::is_whole(list));
         let has_no_tags = lists.iter().any(|list| list.contains(&Field::AllTags));
         let is_left = |field: &&Field| {
             let are_all_gone = if field.is_tag() { has_no_tags } else { is_whole };
             !are_all_gone && !lists.iter().any(|list| list.contains(field))
         };
-        let left: Vec<Field> = fields.iter().filter(is_left).cloned().collect();
+        let left: Vec<Field> = parts.iter().filter(is_left).cloned().collect();
         if left.is_empty()
-            || left.len() < fields.len()
+            || left.len() < parts.len()
                 && !view
                     .with_record(position, |segment, record| has_fields(segment, record, &left))?
         {

@@ -21,6 +21,7 @@ const MEMBER: u8 = 0;
 const TAG: u8 = 1;
 const ALL_TAGS: u8 = 2;
 const PATH: u8 = 3;
+const CONTENT: u8 = 4;
 
 /// A part of an event that a redaction removes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,6 +34,8 @@ pub enum Field {
     AllTags,
     /// Members of payload and metadata at any depth, whose names give this text when they are joined by dots.
     Path(String),
+    /// The whole payload and metadata, in a list that also has tags. Without tags, the list is empty instead.
+    Content,
 }
 
 impl Field {
@@ -43,6 +46,11 @@ impl Field {
 
     pub(crate) fn is_tag(&self) -> bool {
         matches!(self, Self::Tag(_) | Self::AllTags)
+    }
+
+    /// Whether a redaction of these fields removes the whole payload and metadata.
+    pub(crate) fn is_whole(fields: &[Self]) -> bool {
+        fields.is_empty() || fields.contains(&Self::Content)
     }
 
     fn put(&self, out: &mut Vec<u8>, with_kind: bool) {
@@ -56,6 +64,7 @@ impl Field {
                 out.extend(hash.iter().flat_map(|half| half.to_le_bytes()));
             }
             Self::AllTags => out.push(ALL_TAGS),
+            Self::Content => out.push(CONTENT),
             Self::Path(path) => {
                 out.push(PATH);
                 put_bytes32(out, path.as_bytes());
@@ -70,6 +79,7 @@ impl Field {
             TAG => Some(Self::Tag([reader.u64()?, reader.u64()?])),
             ALL_TAGS => Some(Self::AllTags),
             PATH => text(reader).map(Self::Path),
+            CONTENT => Some(Self::Content),
             _ => None,
         }
     }
@@ -106,7 +116,7 @@ impl Removal {
 
     /// Whether its fields are stored with their kinds.
     fn has_kinds(&self) -> bool {
-        self.redacts_tags() || self.redacts_paths()
+        matches!(self, Self::Redact(fields) if fields.iter().any(|one| !matches!(one, Field::Member(_))))
     }
 
     /// The manifest features that a reader needs in order to apply this removal.
@@ -215,6 +225,7 @@ mod tests {
             Removal::Redact(vec![]),
             Removal::Redact(members),
             Removal::Redact(tags),
+            Removal::Redact(vec![Field::Content, Field::AllTags]),
             Removal::Redact(vec![Field::at("a".to_owned()), Field::at("a.b".to_owned())]),
         ]
         .into_iter()

@@ -266,7 +266,7 @@ impl TombstoneSet {
 
     /// Whether an event is deleted or redacted in the same way in both sets. Expiry is ignored.
     pub(crate) fn has_same_removals(&self, other: &Self, position: u64) -> bool {
-        let is_whole = |one: &Self| one.redactions_of(position).any(<[Field]>::is_empty);
+        let is_whole = |one: &Self| one.redactions_of(position).any(Field::is_whole);
         let tags =
             |one| Self::redactions_of(one, position).flatten().filter(|field| field.is_tag());
         self.is_deleted(position) == other.is_deleted(position)

@@ -82,12 +82,13 @@ pub(super) fn pack(rows: &[(ListedDeletion, bool)], last: bool) -> Vec<u8> {
 /// Appends the extent of a deletion. Extents come after all rows, because their sizes vary.
 ///
 /// An extent has the first and the last position as f64 (NaN without events), the number of redacted tags as u32 (the
-/// largest for all), and a counted list of names: the redacted members, or the retention rule.
+/// largest for all), a byte that is 1 if the whole content is redacted beside tags, and a counted list of names: the
+/// redacted members, or the retention rule.
 fn put_extent(out: &mut Vec<u8>, block: &Tombstone) {
     for position in [block.positions.iter().next(), block.positions.last()] {
         out.extend(position.map_or(f64::NAN, |position| position as f64).to_le_bytes());
     }
-    let (mut tags, mut names) = (0_u32, Vec::new());
+    let (mut tags, mut has_content, mut names) = (0_u32, false, Vec::new());
     match &block.removal {
         Removal::Delete => {}
         Removal::Expire(rule) => names.push(rule),
@@ -97,11 +98,13 @@ fn put_extent(out: &mut Vec<u8>, block: &Tombstone) {
                     Field::Member(name) | Field::Path(name) => names.push(name),
                     Field::Tag(_) => tags = tags.saturating_add(1),
                     Field::AllTags => tags = u32::MAX,
+                    Field::Content => has_content = true,
                 }
             }
         }
     }
     out.extend(tags.to_le_bytes());
+    out.push(has_content.into());
     out.extend((names.len() as u32).to_le_bytes());
     for name in names {
         put_bytes32(out, name.as_bytes());

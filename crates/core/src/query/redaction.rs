@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use super::compacted::has_content;
 use crate::chain::MetadataKind;
 use crate::error::Result;
 use crate::format::record::{self, NewRecord, Record};
@@ -68,6 +69,7 @@ pub(crate) fn redaction_saves(
 pub(crate) fn has_fields(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result<bool> {
     let has = |part, json| without_fields(part, json, fields).is_some();
     Ok(tags_left(segment, record, fields)?.len() < usize::from(record.tag_count)
+        || fields.contains(&Field::Content) && has_content(record)
         || record.metadata_kind == MetadataKind::Json && has(METADATA, record.metadata)
         || is_json(&segment.string(record.content_type)?) && has(PAYLOAD, record.payload))
 }
@@ -101,7 +103,7 @@ fn without_fields(part: &str, json: &[u8], fields: &[Field]) -> Option<Vec<u8>> 
                 paths.push(path.as_bytes());
                 paths.extend(path.strip_prefix(part).map(str::as_bytes));
             }
-            Field::Tag(_) | Field::AllTags => {}
+            Field::Tag(_) | Field::AllTags | Field::Content => {}
         }
     }
     if names.is_empty() && paths.is_empty() { None } else { without_members(json, &names, &paths) }
@@ -122,7 +124,7 @@ fn remove(
     record: &Record<'_>,
 ) -> Result<Vec<u8>> {
     let lists: Vec<&[Field]> = view.tombstones().redactions_of(position).collect();
-    let is_whole = lists.iter().any(|fields| fields.is_empty());
+    let is_whole = lists.iter().any(|fields| Field::is_whole(fields));
     let fields = lists.concat();
     // JSON that has none of these members is left unchanged.
     let rest =

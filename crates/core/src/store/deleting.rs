@@ -114,6 +114,11 @@ impl Store {
         self.changes(&self.removal_of(read, removal)?, queries)
     }
 
+    /// Reports what [`Store::undelete`] would restore.
+    pub fn would_undelete(&self, id: [u8; 16]) -> Result<Deleted> {
+        self.deleted(&self.undoing(id)?, false, None, &|| Ok(()))
+    }
+
     /// Reports for each query whether [`Store::undelete`] would restore events that it may match.
     pub fn would_restore(&self, id: [u8; 16], queries: &[ReadSpec]) -> Result<Vec<bool>> {
         self.changes(&self.undoing(id)?, queries)

@@ -57,6 +57,7 @@ impl Store {
                             }
                             Field::AllTags => hasher.update(&[2]),
                             Field::Path(path) => hasher.update(&[3]).update(path.as_bytes()),
+                            Field::Content => hasher.update(&[4]),
                         };
                     }
                 }
