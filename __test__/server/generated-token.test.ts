@@ -217,7 +217,10 @@ describe('the code of the sign-in link', () => {
     expect(await rightsAt(first.url)).toEqual([{ right: 'admin' }, { right: 'admin' }])
     await first.close()
     const { url } = await store.serve({ port: 0 })
-    expect(await rightsAt(url)).toEqual([{ right: null }, { right: 'admin' }])
+    expect(await rightsAt(url)).toEqual([
+      { right: null, reason: expect.stringContaining('sign-in link') },
+      { right: 'admin' },
+    ])
   })
 
   test('expires', async () => {

@@ -14,6 +14,7 @@ const RECIPES = readFileSync(
 )
 const CLAIM = { right: 'append', entity: { prefix: 'acme/' } }
 const TEXT = JSON.stringify(CLAIM)
+const REFUSED = { right: null, reason: expect.stringContaining('The signed token is refused') }
 const LIMITED = { right: 'append', isLimited: true }
 const [rsa, ec] = [providerKey('RS256'), providerKey()]
 const KEY_SET = JSON.stringify({
@@ -111,7 +112,7 @@ test.each(Object.entries(PROVIDERS))(
       })
       return (await fetch(`${url}/session`, { headers: bearer(token) })).json()
     }
-    expect(await sessionOf({})).toEqual({ right: null })
+    expect(await sessionOf({})).toEqual(REFUSED)
     for (const claims of provider.claims) {
       expect(await sessionOf(claims)).toEqual(LIMITED)
       for (const other of [
@@ -119,7 +120,7 @@ test.each(Object.entries(PROVIDERS))(
         { aud: 'other' },
         { aud: undefined, client_id: 'other' },
       ])
-        expect(await sessionOf({ ...claims, ...other })).toEqual({ right: null })
+        expect(await sessionOf({ ...claims, ...other })).toEqual(REFUSED)
     }
     expect(logged?.()).not.toContain('TETRALOG_SERVER_FILE')
   },

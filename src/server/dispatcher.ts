@@ -253,6 +253,7 @@ export class Dispatcher implements Responder {
           right,
           isLimited,
           tokenName: caller.tokenName,
+          reason: caller.reason,
           path,
           parameters,
         })

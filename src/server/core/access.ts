@@ -27,7 +27,7 @@ export interface Caller {
   readonly restriction?: Restriction | undefined
   /** When its token expires, in milliseconds since 1970. */
   readonly expiresAt?: number
-  /** Why the caller has no permission, and what to do about it. */
+  /** Why the caller has no permission, or why its cookie was ignored, and what to do about it. */
   readonly reason?: string
   /** Set if the reason is that its token has expired, so that a new one may work. */
   readonly isTokenExpired?: true
@@ -39,6 +39,8 @@ const SEND = "send 'Authorization: Bearer TOKEN'"
 const NEEDS_TOKEN = `This server needs a token: ${SEND}, or pass { token } to connect()`
 const FIND_TOKEN =
   "serve() returns one as token, and 'tetralog token DIR' prints it. For clients that cannot send any, start the server with anonymous: true (--anonymous)"
+const UNKNOWN_COOKIE =
+  'The server no longer knows the token of this session. It was removed, or it lasted only until the server stopped, as that of a sign-in link does: sign in again.'
 /** Browsers silently drop larger cookies. */
 const MAX_COOKIE_LENGTH = 4000
 const PROXY_HEADER = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
@@ -96,7 +98,17 @@ export class Access {
     const cookie = this.#cookieOf(credentials)
     if (cookie === undefined) return this.#withoutToken(credentials)
     if (this.#isSigned(cookie)) return this.#ofToken(cookie)
-    return this.#tokens.ofCookie(cookie) ?? this.#withoutToken(credentials)
+    return (
+      this.#tokens.ofCookie(cookie) ?? {
+        ...this.#withoutToken(credentials),
+        reason: UNKNOWN_COOKIE,
+      }
+    )
+  }
+
+  /** Whether the request has a token or a cookie, valid or not. */
+  hasToken(credentials: Credentials): boolean {
+    return (bearerOf(credentials) ?? this.#cookieOf(credentials)) !== undefined
   }
 
   /** `mayFetch` allows asking the identity provider for an unknown key. It rejects if the provider does not answer. */

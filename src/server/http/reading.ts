@@ -11,7 +11,7 @@ import { contentBytes } from '../../log/read/event.js'
 import { checkWindow } from '../../log/read/window.js'
 import { contextOf } from '../../store.js'
 import type { Checkpoint, Reading, ReadOptions, RecordedEvent } from '../../types/index.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError, httpErrorOf } from '../core/problem.js'
 import { binaryOf, CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
 import { JSON_TYPE } from './describing.js'
 import { etagOf, isNotModified } from './entity-tags.js'
@@ -48,6 +48,10 @@ export function formatOf(parameters: URLSearchParams): string | undefined {
   return parameters.has('format') ? oneOf(parameters.get('format'), 'format', FORMATS) : undefined
 }
 
+/** Whether the caller can tell an error on the last line from an item. Any other caller must see its response aborted. */
+const takesProblemLine = ({ headers }: HttpExchange): boolean =>
+  /(?:^|,)\s*problem-line\s*(?:,|$)/i.test(String(headers.prefer ?? ''))
+
 /** Answers with all items of a source: one on each line, or in a JSON list. */
 async function sendItems<T>(
   exchange: HttpExchange,
@@ -60,7 +64,13 @@ async function sendItems<T>(
   const textOf = (item: T): string =>
     isList ? `${count++ === 0 ? '[' : ','}\n${items.textOf(item)}` : `${items.textOf(item)}\n`
   const headers = { 'content-type': type, vary: 'accept', ...more }
-  await pump(exchange, { ...items, textOf }, () => exchange.begin(200, headers))
+  try {
+    await pump(exchange, { ...items, textOf }, () => exchange.begin(200, headers))
+  } catch (error) {
+    if (isList || !exchange.hasBegun || exchange.isAbandoned || !takesProblemLine(exchange))
+      throw error
+    return exchange.end(`{"problem":${httpErrorOf(error, 'GET').body.trimEnd()}}\n`)
+  }
   exchange.end(isList ? `${count === 0 ? '[' : '\n'}]\n` : '')
 }
 

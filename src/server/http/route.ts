@@ -58,6 +58,8 @@ export interface HttpCall extends HttpContext {
   readonly right: Permission | undefined
   /** The name or subject of the caller's token. */
   readonly tokenName?: string | undefined
+  /** Why the caller has no permission, or why its cookie was ignored. */
+  readonly reason?: string | undefined
   readonly path: string
   /** The path parameters and the query parameters. */
   readonly parameters: URLSearchParams

@@ -4,6 +4,7 @@
 import { describe } from '../../base/describe.js'
 import { within } from '../../base/loop/time.js'
 import { suggest } from '../../base/validate/suggestion.js'
+import { contextOf } from '../../store.js'
 import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'
 import { consoleFile } from './console.js'
@@ -62,7 +63,10 @@ export const ROUTES: readonly Route[] = [
     id: 'stats',
     summary: 'Returns the statistics of the store',
     answers: {
-      200: json('The result of store.stats(), with id, readOnly and damage.', ref('Stats')),
+      200: json(
+        'The result of store.stats(), with id, readOnly, damage and tombstones.',
+        ref('Stats'),
+      ),
     },
     async answer({ store, exchange }) {
       // The statistics explain why a node is behind, so a node that is behind must still return them.
@@ -72,7 +76,9 @@ export const ROUTES: readonly Route[] = [
         undefined,
       )
       const stats = await store.stats()
-      exchange.json(200, { id: store.id, ...stats, readOnly: store.readOnly, damage: store.damage })
+      const { deletionEpoch, expiries } = contextOf(store, 'stats').session.native
+      const { id, readOnly, damage } = store
+      exchange.json(200, { id, ...stats, readOnly, damage, tombstones: deletionEpoch + expiries })
     },
   },
   {

@@ -109,6 +109,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'lastPosition?': about(COUNT, 'That of the last one.'),
     'members?': about(listOf(TEXT), 'The redacted members.'),
     'tags?': about({ anyOf: [COUNT, { const: 'all' }] }, 'The number of redacted tags.'),
+    'content?': about(FLAG, 'Set if the whole payload and metadata were redacted with the tags.'),
     'rule?': about(TEXT, 'The name of the retention rule.'),
   }),
   ExpectedVersion: {
@@ -199,6 +200,10 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     segments: COUNT,
     pendingAppends: COUNT,
     pendingBytes: COUNT,
+    tombstones: about(
+      COUNT,
+      'It changes whenever events are deleted, redacted, restored or expired.',
+    ),
     readOnly: FLAG,
     damage: listOf({ type: 'object' }),
     'integrity?': about(
@@ -293,6 +298,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'isLimited?': FLAG,
     'readOnly?': FLAG,
     'name?': TEXT,
+    'reason?': about(TEXT, 'Why the token or cookie of the request was refused.'),
   }),
   Problem: about(
     objectOf({

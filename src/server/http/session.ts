@@ -15,7 +15,8 @@ function sessionOf({ store, right, isLimited, name }: HttpCall): object {
 }
 
 export function showSession(call: HttpCall): void {
-  call.exchange.json(200, sessionOf(call))
+  const { exchange, access, reason } = call
+  exchange.json(200, { ...sessionOf(call), ...(access.hasToken(exchange) && { reason }) })
 }
 
 async function tokenOf({ exchange, access }: HttpCall): Promise<string> {
