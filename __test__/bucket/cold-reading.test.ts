@@ -331,7 +331,7 @@ test('after an outage, a repeated retention.set() applies its rule, and upTo() o
   tags: 'slow',
 }, async () => {
   // The rule may also run in the background during the outage.
-  allowWarnings('TETRALOG_RETENTION_FAILED')
+  allowWarnings('TASK_FAILING')
   const bucket = new FolderBucket()
   const store = await (await coldStore(bucket)).open()
   await store.upload()

@@ -103,7 +103,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     'with %s, nothing is delivered before its upload',
     { tags: 'slow' },
     async (how) => {
-      allowWarnings('TETRALOG_BUCKET', 'TETRALOG_WAITING')
+      allowWarnings('TETRALOG_BUCKET')
       const [own, ofStore] = how === 'an option' ? [BUCKET, {}] : [{}, BUCKET]
       const [{ bucket, store }, database, handled] = [
         await open(ofStore),

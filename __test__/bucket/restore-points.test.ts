@@ -103,7 +103,7 @@ test('such a call still syncs the earlier events, and fails in a displaced store
 })
 
 test('removing a lost value is a change', async () => {
-  allowWarnings('TETRALOG_BUCKET', 'TETRALOG_STATE_LOST')
+  allowWarnings('TETRALOG_BUCKET', 'TASK_FAILING')
   const folder = temporaryFolder()
   const before = await openStore(folder)
   await before.meta.set('value', 1).then(() => before.close())

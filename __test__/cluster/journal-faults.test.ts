@@ -9,7 +9,8 @@ import { decodeItem, type Item } from '../../src/cluster/items.js'
 import { PROTOCOL } from '../../src/native/layouts.js'
 import { messagesOf } from '../helpers/channels.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
+import { allowWarnings, nextWarning, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { childNode, IS_LINUX } from './children.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -77,11 +78,14 @@ describe('while the journal is away', () => {
   )
 
   test('a node tells of it in its figures, a channel and one warning, and of its end', async () => {
+    shrinkTimeouts({ problemCheck: 20 })
     const changes = messagesOf('tetralog:node-change')
     const { store, way, folder } = await nodeOf(new MemoryJournal(), SHORT)
-    const warnings = await warningsOf('TETRALOG_JOURNAL', async () => {
+    const logged = nextWarning('JOURNAL_FAILING')
+    const warnings = await warningsOf('JOURNAL_FAILING', async () => {
       way.isCut = true
       for (const _ of [1, 2, 3]) await expect(store.append(EVENT)).rejects.toMatchObject(AWAY)
+      await logged
     })
     expect(warnings).toEqual([expect.stringContaining('the way is cut')])
     expect(await problemOf(store)).toMatchObject({ reason: 'away' })

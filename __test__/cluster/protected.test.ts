@@ -52,7 +52,7 @@ const FORGERIES: Record<string, (item: Item) => Uint8Array> = {
 }
 
 test.each(Object.entries(FORGERIES))('a node stops at an item that %s', async (words, forged) => {
-  allowWarnings('TETRALOG_JOURNAL')
+  allowWarnings('JOURNAL_FAILING')
   const { journal, a, b } = await twoNodes(SIGNING)
   await b.store.close()
   const before = journal.items.length

@@ -1,4 +1,5 @@
-// Warnings of the process. A warning fails the running test unless the test allows its code.
+// Warnings of the process. A warning fails the running test unless the test allows its code. The warning of a problem
+// goes by the problem's code, such as 'TASK_FAILING'.
 import { on } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
 import { afterAll, beforeAll, beforeEach, TestRunner } from 'vitest'
@@ -6,16 +7,43 @@ import { afterAll, beforeAll, beforeEach, TestRunner } from 'vitest'
 type Warning = Error & { code?: string }
 
 /** What a store may warn of while its server, its journal or another node is unavailable. */
-export const OUTAGE_WARNINGS = [
-  'TETRALOG_JOURNAL',
-  'TETRALOG_CONNECTION',
-  'TETRALOG_NODE_UPKEEP',
-  'TETRALOG_RETENTION_FAILED',
-  'TETRALOG_HANDLER_FAILED',
-  'TETRALOG_WAITING',
+export const OUTAGE_WARNINGS = ['TASK_FAILING', 'TETRALOG_HANDLER_FAILED']
+
+/**
+ * The problems that reach the log only after some seconds. Whether a test sees them there depends on the speed of its
+ * machine, so tests assert `problems()` instead.
+ */
+export const LOGGED_LATER = [
+  'BUCKET_FAILING',
+  'BUCKET_UNUSED',
+  'CONSUMER_FAILING',
+  'CONSUMER_PAUSED',
+  'CONSUMER_STOPPED',
+  'DAMAGED',
+  'DEAD_LETTERS',
+  'FILES_EXPOSED',
+  'JOURNAL_FAILING',
+  'JOURNAL_NEEDS_BACKUP',
+  'PROJECTION_FAILING',
+  'PROJECTION_OUTDATED',
+  'PROJECTION_STOPPED',
+  'RETENTION_HELD',
+  'UNKNOWN',
+  'VAULT_FAILING',
+  'WRITER_FAILING',
+  'WRITER_UNREACHABLE',
+  'TETRALOG_PROBLEM_ENDED',
 ]
 
-const allowedInSuites = new Set<readonly string[]>()
+export const codeOf = ({
+  code,
+  message,
+}: {
+  code?: string
+  message: string
+}): string | undefined => (code === 'TETRALOG_PROBLEM' ? message.split(':', 1)[0] : code)
+
+const allowedInSuites = new Set<readonly string[]>([LOGGED_LATER])
 const allowedInTest = new Set<string>()
 const unexpected: Warning[] = []
 
@@ -38,7 +66,7 @@ export function allowWarnings(...codes: string[]): void {
 export async function warningsOf(code: string, run: () => unknown): Promise<string[]> {
   const messages: string[] = []
   const listen = (warning: Warning): void => {
-    if (warning.code === code) messages.push(warning.message)
+    if (codeOf(warning) === code) messages.push(warning.message)
   }
   allowWarnings(code)
   process.on('warning', listen)
@@ -55,12 +83,12 @@ export async function warningsOf(code: string, run: () => unknown): Promise<stri
 export async function nextWarning(code: string): Promise<string> {
   allowWarnings(code)
   for await (const [warning] of on(process, 'warning'))
-    if (warning.code === code) return warning.message
+    if (codeOf(warning) === code) return warning.message
   throw new Error('The warnings have ended.')
 }
 
 function record(warning: Warning): void {
-  const code = warning.code ?? warning.name
+  const code = codeOf(warning) ?? warning.name
   const isAllowed =
     allowedInTest.has(code) || [...allowedInSuites].some((codes) => codes.includes(code))
   if (!isAllowed) unexpected.push(warning)

@@ -218,7 +218,7 @@ describe('the state of the connection', () => {
     const expectLive = (live: boolean) =>
       eventually(() => expect(all.map((one) => one.live)).toEqual([live, live, live]))
     await expectLive(true)
-    const warnings = await warningsOf('TETRALOG_CONNECTION', async () => {
+    const warnings = await warningsOf('WRITER_UNREACHABLE', async () => {
       relay.partition()
       await once(process, 'warning')
       await expectLive(false)

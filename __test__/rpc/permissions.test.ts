@@ -35,7 +35,7 @@ const TABLE: Record<Permission, string> = {
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     noteNeed noteCheckedSchemas notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    setSchemaFacts releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting`,
+    setSchemaFacts releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

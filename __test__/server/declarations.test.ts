@@ -98,7 +98,7 @@ describe('a new release changes a field that the old one filters on', () => {
   }
 
   test('it cannot encrypt the field of a consumer, other readers stop, and conditions are refused', async () => {
-    allowWarnings('TETRALOG_PROJECTION_STOPPED')
+    allowWarnings('PROJECTION_STOPPED')
     const { store, url, token, connect } = await releases()
     await using old = await connect(OLD)
     await old.append(event)

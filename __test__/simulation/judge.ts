@@ -9,7 +9,7 @@ import { copyOf, logOf } from '../cluster/nodes.js'
 import { folders } from '../helpers/cleanup.js'
 import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { codeOf, LOGGED_LATER, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { OUTAGE_CODE } from './buckets.js'
 import { secretsIn } from './domain.mjs'
 import { contentOf, hasZstd } from './files.mjs'
@@ -38,6 +38,7 @@ type History = ReturnType<typeof historyOf>
 /** The warnings that kills, outages and wrong clocks may cause. */
 export const EXPECTED_WARNINGS = [
   ...OUTAGE_WARNINGS,
+  ...LOGGED_LATER,
   'TETRALOG_CLOCK_OFF',
   'TETRALOG_RECORDED_AHEAD',
   // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
@@ -89,7 +90,7 @@ export class Judge {
     const run = this.#run
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
     this.#checkNoPlaintext(warnings)
-    expect(warnings.filter(({ code }) => !EXPECTED_WARNINGS.includes(code))).toEqual([])
+    expect(warnings.filter((one) => !EXPECTED_WARNINGS.includes(`${codeOf(one)}`))).toEqual([])
     const lagging = warnings.filter(({ message }) => message.includes('falling behind'))
     expect(lagging.filter(({ message }) => !message.includes(OUTAGE_CODE))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)

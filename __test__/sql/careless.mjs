@@ -187,7 +187,7 @@ const FORMS = {
 }
 
 let outcome
-process.on('warning', ({ code }) => code === 'TETRALOG_PROJECTION_STOPPED' && outcome.stops++)
+process.on('warning', ({ code }) => code === 'TETRALOG_HANDLER_FAILED' && outcome.stops++)
 const outcomes = {}
 const store = await Store.memory()
 const receipt = await store.append([0, 1, 2].map(() => ({ entity: 'e', fact: 'f' })))

@@ -13,7 +13,7 @@ import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
 import { counting, countSql, countsIn, memoryDatabase } from './databases.js'
 
-const STOPPED = 'TETRALOG_PROJECTION_STOPPED'
+const STOPPED = 'TETRALOG_HANDLER_FAILED'
 type Work = (sql: sqlite.Database) => Promise<void>
 const query = async (sql: sqlite.Database, text: string) => sql.all(text)
 
@@ -238,7 +238,7 @@ test('the warning for a returned query says how to run it', async () => {
   const apply = () => calls++ === 0 && { toOperationNode() {} }
   const projection = await counting(store, memoryDatabase(), { apply })
   const run = async () => projection.upTo(await store.append(eventsOf('a', 1)))
-  expect(await warningsOf('TETRALOG_PROJECTION_FAILED', run)).toEqual([
+  expect(await warningsOf('TETRALOG_HANDLER_FAILED', run)).toEqual([
     expect.stringMatching(
       /apply\(\) failed .*0: The projection's reset, apply or remove returned .*execute/,
     ),

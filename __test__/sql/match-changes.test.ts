@@ -55,7 +55,7 @@ test('a rolling deployment loses no event of a new fact, and can be withdrawn', 
 
 test('a process stops once a narrower match has passed its events', async () => {
   const { start, append, old, counts } = await deployed()
-  const warnings = await warningsOf('TETRALOG_PROJECTION_STOPPED', async () => {
+  const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
     const next = await start('a')
     await next.upTo(await append('ba'))
     await next.close()

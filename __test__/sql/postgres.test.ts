@@ -42,13 +42,14 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
   }
 
   test('a projection that gets no connection from its pool says so', async () => {
+    shrinkTimeouts({ problemCheck: 20 })
     const store = await memoryStore()
     const pool = new pg.Pool({ connectionString: postgres.connectionString, max: 1 })
     atEnd(() => pool.end())
     const projection = await counting(store, pool)
     const connection = await pool.connect()
     shrinkTimeouts({ longWait: 100 })
-    const warning = nextWarning('TETRALOG_WAITING')
+    const warning = nextWarning('PROJECTION_FAILING')
     await store.append(eventsOf('a', 1))
     expect(await warning).toContain('free connection')
     const problem = (await store.consumers.get(projection.consumer))?.problem
@@ -93,7 +94,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
   test('a higher revision gets in between the batches of a busy process', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_PROJECTION_STOPPED')
+    allowWarnings('TETRALOG_HANDLER_FAILED')
     const store = await memoryStore()
     await store.append([...eventsOf('a', 20_000), ...eventsOf('b', 2)])
     const old = await counting(store, poolOf())

@@ -118,7 +118,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
       late ??= next.promise.then(() => sql.query(countSql('late')))
     }
     const projection = await counting(store, poolOf(), { apply })
-    const warnings = await warningsOf('TETRALOG_PROJECTION_STOPPED', async () => {
+    const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
       await projection.upTo(await store.append(eventsOf('a', 1)))
       await store.append(eventsOf('a', 1))
       await expect(projection.stopped).rejects.toThrow('may lack that write')

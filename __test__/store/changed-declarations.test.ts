@@ -320,7 +320,7 @@ describe('encrypted values that the first check could not see', () => {
     expect((async () => store.append([], { unless: { match: filter } }))()).rejects.toThrow(MISSES)
 
   test('are noticed after an undeletion, and a rule that misses them is a problem', async () => {
-    allowWarnings('TETRALOG_RETENTION_FAILED')
+    allowWarnings('TASK_FAILING')
     const open = await releases()
     const older = await open(SECRET)
     await older.append([ADA, OTHER])

@@ -141,7 +141,7 @@ testWithFiles(
     await fillSegments(first)
     await first.close()
     overwrite(folder, '"number":17,')
-    const warnings = await warningsOf('TETRALOG_COMPRESSION', async () => {
+    const warnings = await warningsOf('TASK_FAILING', async () => {
       await openStore(folder, COMPRESSING)
       await compression(folder, 2)
     })

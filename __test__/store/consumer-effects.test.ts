@@ -222,7 +222,7 @@ test('with an older state log events come again, and effects stay single', async
 
 test('a consumer whose place is lost does not begin on its own', async () => {
   // A second after opening, the store notices that its rules may be lost too.
-  allowWarnings('TETRALOG_STATE_LOST')
+  allowWarnings('TASK_FAILING')
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await store.append(eventsOf('a', 2))
@@ -242,7 +242,7 @@ test('a consumer whose place is lost does not begin on its own', async () => {
 })
 
 test('a consumer whose place is lost can be forgotten', async () => {
-  allowWarnings('TETRALOG_STATE_LOST')
+  allowWarnings('TASK_FAILING')
   const folder = temporaryFolder()
   const store = await openStore(folder)
   await (await store.consume('c', {}, () => {}, { from: 'start' })).close()

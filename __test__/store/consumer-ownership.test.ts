@@ -14,7 +14,7 @@ import { contextOf } from '../../src/store.js'
 import { filesWith, gate } from '../cluster/nodes.js'
 import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
-import { warningsOf } from '../helpers/warnings.js'
+import { nextWarning, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 
 const PLACED = { entity: 'order:1', fact: 'placed' }
@@ -64,9 +64,9 @@ test('a standby that takes over on a full disk starts once there is room', async
 test.each(['run', 'save its progress'])(
   'a consumer that cannot %s says why, in its status and in a warning',
   async (what) => {
+    shrinkTimeouts({ problemCheck: 20 })
     const { store, client } = await withClient()
     await using _ = client
-    shrinkTimeouts({ longWait: 0 })
     const active =
       what === 'run' ? await store.consume('mails', {}, () => {}, { from: 'start' }) : undefined
     await using consumer = await client.consume('mails', {}, () => {}, { from: 'start' })
@@ -74,33 +74,37 @@ test.each(['run', 'save its progress'])(
     const text = `The consumer 'mails' cannot ${what}, and keeps trying. The disk is full.`
     let isFull = true
     beforeSaves(client, () => isFull && failAsFull())
-    const warnings = await warningsOf('TETRALOG_WAITING', async () => {
+    const logged = nextWarning('CONSUMER_FAILING')
+    const warnings = await warningsOf('CONSUMER_FAILING', async () => {
       await active?.close()
       const { position } = await store.append(PLACED)
       for (const via of [store, client])
         await eventually(async () =>
           expect(await problemOf(via)).toContain(`${text} It has waited since 20`),
         )
+      await logged
       isFull = false
       await consumer.upTo(position)
       await eventually(async () => expect(await problemOf(store)).toBeUndefined())
     })
-    expect(warnings).toEqual([text])
+    expect(warnings).toEqual([expect.stringContaining(text)])
   },
 )
 
 test('a consumer whose runs start but keep failing waits ever longer, and warns', async () => {
+  shrinkTimeouts({ problemCheck: 100 })
   const store = await memoryStore()
-  shrinkTimeouts({ longWait: 200 })
   const failure = { code: 'ERR_BUCKET', message: 'It is down.', reason: 'unreachable' }
   const reading = vi
     .spyOn(LogReader.prototype, 'run')
     .mockImplementation(() => sleep(1).then(() => Promise.reject(fromData(failure))))
   const consumer = await store.consume('mails', {}, () => {}, { from: 'start' })
-  const warnings = await warningsOf('TETRALOG_WAITING', () => once(process, 'warning'))
+  const warnings = await warningsOf('CONSUMER_FAILING', () => once(process, 'warning'))
   expect(reading.mock.calls.length).toBeLessThan(10)
   reading.mockRestore()
-  expect(warnings).toEqual(["The consumer 'mails' cannot run, and keeps trying. It is down."])
+  expect(warnings).toEqual([
+    expect.stringContaining("'mails' cannot run, and keeps trying. It is down."),
+  ])
   await consumer.upTo((await store.append(PLACED)).position)
 })
 
@@ -112,7 +116,7 @@ test('a worker that cannot report its results warns, and reports them later', as
   let failures = 0
   const isResult = (given: object) => JSON.stringify(given).includes('"done"')
   beforeSaves(store, (given) => isResult(given) && ++failures <= 2 && failAsFull(), SETTLE)
-  const warnings = await warningsOf('TETRALOG_WAITING', async () =>
+  const warnings = await warningsOf('TASK_FAILING', async () =>
     worker.upTo((await store.append(PLACED)).position),
   )
   expect(warnings).toEqual([expect.stringMatching(/'mails' cannot report.*The disk is full/)])

@@ -101,7 +101,7 @@ test('running projections and remembered states drop a subject that another stor
 })
 
 test('a projection that cannot be made again fails, and gives no state', async () => {
-  allowWarnings('TETRALOG_PROJECTION_STOPPED')
+  allowWarnings('PROJECTION_STOPPED')
   const { store } = await encryptingStore()
   await store.append(PEOPLE)
   const view = store.project({
@@ -208,7 +208,7 @@ test('a state in memory is not given out while erasures could go unnoticed', asy
 })
 
 test('a read model whose state without plaintext is lost is not made again from the rest', async () => {
-  allowWarnings('TETRALOG_PROJECTION_STOPPED')
+  allowWarnings('PROJECTION_STOPPED')
   const { store: first, open } = await encryptingStore()
   await first.append([...eventsOf('old', 5), ...eventsOf('gone', 1)])
   await first.project(names).upTo()

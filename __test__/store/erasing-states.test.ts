@@ -235,7 +235,7 @@ describe('under a retention rule', () => {
   })
 
   test('the record of a projection over everybody does not keep her name', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
+    allowWarnings('TASK_FAILING')
     await store.append([HERS, HERS])
     await project({ fact: 'mailed' })
     await expire()

@@ -365,7 +365,7 @@ describe('a projection that fails', () => {
   }
 
   test('warns if nobody waits for it', async () => {
-    const warned = nextWarning('TETRALOG_PROJECTION_STOPPED')
+    const warned = nextWarning('PROJECTION_STOPPED')
     store.project(failing)
     expect(await warned).toContain('has stopped')
   })

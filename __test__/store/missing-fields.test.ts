@@ -12,10 +12,11 @@ import { given } from '../../src/testing/index.js'
 import { encryptingStore } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, nextWarning } from '../helpers/warnings.js'
 import { counting, countsIn, memoryDatabase } from '../sql/databases.js'
 
-const [WARNING, ERROR] = ['TETRALOG_WAITING', 'ERR_MISSING_FIELD'] as const
+const [WARNING, ERROR] = ['CONSUMER_FAILING', 'ERR_MISSING_FIELD'] as const
 const schemas: Schemas = { held: z.object({ seats: z.number() }) }
 const STRICT = { schemas }
 const toSeats = ({ payload }: RecordedEvent) =>
@@ -172,6 +173,7 @@ describe('an incomplete event', () => {
   )
 
   test("a consumer waits if its handler's command meets such an event", async () => {
+    shrinkTimeouts({ problemCheck: 20 })
     const store = await openStore(await renamed(), STRICT)
     await store.append(held({ seats: 1 }, 'order:1'))
     const warning = nextWarning(WARNING)
@@ -181,7 +183,7 @@ describe('an incomplete event', () => {
       (_, { execute }) => execute(taken, 'show:1', () => held({ seats: 1 })),
       { from: 'start', attempts: 1, onParked: () => expect.unreachable() },
     )
-    expect(await warning).toMatch(/consumer 'orders' is waiting.*position 1 lacks payload\.seats/)
+    expect(await warning).toMatch(/consumer 'orders' have waited.*position 1 lacks payload\.seats/)
     expect(await store.head()).toBe(3)
     expect(await store.problems()).toMatchObject([
       { code: 'CONSUMER_FAILING', message: expect.stringContaining('lacks payload.seats') },

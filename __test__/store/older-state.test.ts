@@ -60,7 +60,7 @@ describe('in a protected store', () => {
     await whileClosed(() => takeState(older))
     await expect(ruleNames()).rejects.toMatchObject(lost)
     const warnings = await warningsOf(
-      'TETRALOG_STATE_LOST',
+      'TASK_FAILING',
       () => new Promise((done) => process.once('warning', done)),
     )
     expect(warnings).toHaveLength(1)
@@ -75,7 +75,7 @@ describe('in a protected store', () => {
   })
 
   test('values count as lost if state/ is removed, whatever the manifest says', async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
+    allowWarnings('TASK_FAILING')
     await store.meta.set('frozen', true)
     await whileClosed(() => {
       rmSync(join(path, 'state'), { recursive: true })
@@ -205,7 +205,7 @@ describe('in a protected store', () => {
 
 describe('verify() reports', () => {
   beforeEach(async () => {
-    allowWarnings('TETRALOG_STATE_LOST')
+    allowWarnings('TASK_FAILING')
     await begin({})
     await store.append(eventsOf('a', 5))
     await store.meta.set('a', 1)

@@ -150,7 +150,7 @@ describe('a projection', () => {
 })
 
 testOfWriter('a retention rule is listed while it cannot be applied', async () => {
-  allowWarnings('TETRALOG_RETENTION_FAILED')
+  allowWarnings('TASK_FAILING')
   const time = manualTime(new Date('2026-01-01'))
   await using store = await Store.memory({ time })
   await store.append(PLACED)
@@ -167,7 +167,7 @@ testOfWriter('a retention rule is listed while it cannot be applied', async () =
 
 describe('with encryption', () => {
   test('no message quotes decrypted data', async () => {
-    allowWarnings('TETRALOG_PROJECTION_STOPPED')
+    allowWarnings('PROJECTION_STOPPED')
     const { store } = await declaringStore()
     await store.append(registered('customer:1', 'ada@example.org'))
     const quoting = ({ payload }: RecordedEvent) => {

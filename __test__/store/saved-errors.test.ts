@@ -11,8 +11,8 @@ import { allowWarnings, nextWarning, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { counting, memoryDatabase } from '../sql/databases.js'
 
-const [FAILED, SQL_FAILED] = ['TETRALOG_HANDLER_FAILED', 'TETRALOG_PROJECTION_FAILED']
-allowWarnings(FAILED, SQL_FAILED)
+const FAILED = 'TETRALOG_HANDLER_FAILED'
+allowWarnings(FAILED)
 
 const ADA = 'ada@example.org'
 const JOB = { entity: 'job', fact: 'f' }
@@ -34,7 +34,7 @@ const RUNNERS: Record<string, (store: Store, attempt: () => Promise<void>) => Pr
   },
   async 'SQL projection'(store, attempt) {
     const before = ({ entity }: typeof JOB) => entity === JOB.entity && attempt()
-    const warned = nextWarning(SQL_FAILED)
+    const warned = nextWarning(FAILED)
     const projection = await counting(store, memoryDatabase(), { before })
     await warned
     await projection.close()
@@ -49,7 +49,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
     const { store, path, vault } = await encryptingStore()
     await store.append([secretOf('ada', ADA), job])
     await store.erase('earlier')
-    const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
+    const warnings = await warningsOf(FAILED, () =>
       run(store, async () => {
         throw new PermanentError(`${(await store.event(0))?.payload}`)
       }),
@@ -80,9 +80,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   test('is in the warning, and lasts until any erasure, if nothing was decrypted', async () => {
     const { store, path } = await encryptingStore()
     await store.append(JOB)
-    const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
-      run(store, async () => fail()),
-    )
+    const warnings = await warningsOf(FAILED, () => run(store, async () => fail()))
     expect(warnings).toEqual(kind === 'pull consumer' ? [] : [expect.stringContaining(ADA)])
     expect(await errorOf(store)).toContain(ADA)
     await store.erase('bob')
@@ -94,7 +92,7 @@ describe.each(Object.entries(RUNNERS))('the error of a %s', (kind, run) => {
   test('shows what cannot be personal, also without the keys', async () => {
     const { store, path } = await encryptingStore()
     await store.append(secretOf('ada', ADA, 'job'))
-    const warnings = await warningsOf(kind === 'SQL projection' ? SQL_FAILED : FAILED, () =>
+    const warnings = await warningsOf(FAILED, () =>
       run(store, async () => {
         throw Object.assign(new PermanentError(ADA), { name: ADA, code: ADA, status: 503 })
       }),
@@ -266,7 +264,7 @@ test.each([
     await earlier.upTo()
     await earlier.close()
     await store.append(JOB)
-    const warnings = await warningsOf(SQL_FAILED, async () => {
+    const warnings = await warningsOf(FAILED, async () => {
       await using _ = await counting(store, database, { match: JOB, before: fail })
       await eventually(async () => expect(await errorOf(store)).toContain(ADA))
     })
@@ -319,7 +317,7 @@ test('without its vault, a consumer continues and saves no message', async () =>
 test('an error that onRetry throws is neither saved nor in the warning', async () => {
   const { store } = await encryptingStore()
   const projection = await counting(store, memoryDatabase(), { before: fail, onRetry: fail })
-  const warnings = await warningsOf('TETRALOG_PROJECTION_STOPPED', () =>
+  const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', () =>
     Promise.all([expect(projection.stopped).rejects.toThrow(ADA), store.append(JOB)]),
   )
   expect([...warnings, await errorOf(store)]).toEqual(

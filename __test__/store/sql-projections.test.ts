@@ -20,7 +20,7 @@ import { eventually, served } from '../server/servers.js'
 import { fileWith, SECRET, signed } from '../server/signing.js'
 import { counting, countSql, countsIn, memoryDatabase } from '../sql/databases.js'
 
-const STOPPED = 'TETRALOG_PROJECTION_STOPPED'
+const STOPPED = 'TETRALOG_HANDLER_FAILED'
 
 async function filled() {
   const store = await memoryStore()
@@ -380,7 +380,7 @@ test('a failure at an encrypted event leaves no plaintext in warnings or files',
   const { store, path } = await encryptingStore()
   await store.append(secretOf('ada', 'top-secret'))
   const before = ({ payload }: RecordedEvent) => expect.fail(`cannot store ${payload}`)
-  const warnings = await warningsOf('TETRALOG_PROJECTION_FAILED', async () => {
+  const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
     const projection = await counting(store, memoryDatabase(), { before })
     await eventually(async () =>
       expect((await store.consumers.get(projection.consumer))?.error).toContain('top-secret'),

@@ -2,8 +2,6 @@
 
 import { expect, test } from 'vitest'
 import { PermanentError } from '../../index.js'
-import type { EventDelivery } from '../../src/features/consumers/handler/delivery.js'
-import { RunningHandlers } from '../../src/features/consumers/handler/running-handlers.js'
 import { memoryStore } from '../helpers/stores.js'
 import { nextWarning, warningsOf } from '../helpers/warnings.js'
 
@@ -56,13 +54,4 @@ test.each([
   await consumers.create('c', {}, { from: 'start', ...options })
   await consumers.receive('c')
   expect(await warning).toContain(reason)
-})
-
-test('a handler that never ends is reported', async () => {
-  const handlers = new RunningHandlers('c', 1)
-  const [quick, hung] = [{ position: 0 } as EventDelivery, { position: 1 } as EventDelivery]
-  handlers.add(quick)
-  handlers.add(hung)
-  handlers.end(quick)
-  expect(await nextWarning('TETRALOG_LONG_WAIT')).toContain('at position 1,')
 })

@@ -51,7 +51,7 @@ test('the record is stored as soon as there is room, and a long wait for that wa
   tags: 'slow',
 }, async () => {
   shrinkTimeouts({ longWait: 0 })
-  const warnings = await warningsOf('TETRALOG_WAITING', async () => {
+  const warnings = await warningsOf('TASK_FAILING', async () => {
     const { records, freeSpace } = await startedOnFullDisk()
     await vi.waitUntil(() => vi.mocked(records.update).mock.calls.length > 1, 20_000)
     freeSpace()

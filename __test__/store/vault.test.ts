@@ -430,7 +430,7 @@ test('a store that cannot follow its vault warns, and learns of erasures once it
   expect(await view.upTo()).toBe(1)
   const { next } = Follower.prototype
   const failing = vi.spyOn(Follower.prototype, 'next')
-  const warnings = await warningsOf('TETRALOG_WAITING', async () => {
+  const warnings = await warningsOf('TASK_FAILING', async () => {
     failing.mockImplementation(function (this: Follower<EventType>, idleEvents) {
       const isOfVault = JSON.stringify(this.filters).includes(ERASED)
       return isOfVault ? Promise.reject(new Error('It is broken.')) : next.call(this, idleEvents)

@@ -1,6 +1,7 @@
 // The loop, the sleep and the backoff that all background work shares.
 import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
+import { Conditions } from '../../src/base/conditions.js'
 import { bucketError, closed, overloaded } from '../../src/base/errors.js'
 import { backoffMs, isTemporary, Task, type TaskSettings } from '../../src/base/loop/task.js'
 import { Waiters } from '../../src/base/loop/waiters.js'
@@ -52,22 +53,30 @@ test('a failed step is repeated with a backoff, and is the problem until one suc
   expect(task.problem).toBeUndefined()
 })
 
-test('each series of failures that lasts warns once', async () => {
-  const warning = { code: 'TETRALOG_TEST', text: 'The test waits.', afterMs: 50 } as const
-  const { time } = started((count) => ([3, 10].includes(count) ? 1000 : fail()), { warning })
-  const during = (ms: number) => warningsOf(warning.code, () => time.advance(ms))
-  expect(await during(1000)).toEqual([])
-  expect(await during(1000)).toEqual(['The test waits. It is down.'])
-  expect(await during(1000)).toEqual(['The test waits. It is down.'])
+test('each series of failures that lasts is logged once', async () => {
+  const settings = {
+    waiting: { text: 'The test waits.', afterMs: 60_000 },
+    listedIn: new Conditions(),
+  }
+  const step = (count: number) => ([3, 10].includes(count) ? 1_000_000 : fail())
+  const { time } = started(step, { ...settings, backoff: [10_000, 40_000] })
+  const during = (ms: number) => warningsOf('TASK_FAILING', () => time.advance(ms))
+  const once = [expect.stringMatching(/^TASK_FAILING: The test waits. It is down. It has waited/)]
+  expect(await during(1_000_000)).toEqual([])
+  expect(await during(1_000_000)).toEqual(once)
+  expect(await during(1_000_000)).toEqual(once)
 })
 
-test('without afterMs, each new message warns at once', async () => {
-  const warning = { code: 'TETRALOG_TEST', text: 'It failed:' } as const
-  const warnings = await warningsOf(warning.code, () => {
-    const task = new Task({ backoff: [1, 1], warning })
+test('without afterMs, a failure is logged at once, and is listed with its latest message', async () => {
+  const listedIn = new Conditions()
+  const task = new Task({ backoff: [1, 1], waiting: { text: 'It failed:' }, listedIn })
+  const warnings = await warningsOf('TASK_FAILING', () => {
     for (const message of ['one', 'one', 'two']) task.failed(new Error(message))
   })
-  expect(warnings).toEqual(['It failed: one', 'It failed: two'])
+  expect(warnings).toEqual([expect.stringContaining('It failed: one')])
+  expect(listedIn.list()).toMatchObject([{ message: expect.stringContaining('It failed: two') }])
+  task.succeeded()
+  expect(listedIn.list()).toEqual([])
 })
 
 test('the earliest wake-up counts, and one during a step is not lost', async () => {

@@ -490,6 +490,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
 }
 
 function fromDetails(native: NativeDetails): TetralogError {
+  if (native.code === 'ERR_CORRUPT') for (const listener of onCorruption) listener()
   const { code, message, written, retryable, remedy, ...fields } = native
   const optional = OPTIONAL_FIELDS[code]
   if (optional !== undefined) fields[optional] ??= undefined
@@ -509,6 +510,9 @@ export function fromNativeText(text: string): Error {
   const native = parseNative(text)
   return native === undefined ? new Error(text) : fromDetails(native)
 }
+
+/** Listeners that are called whenever an engine of this thread has met damage. */
+export const onCorruption = new Set<() => void>()
 
 /** Converts an error of the engine into a TetralogError. Other errors are returned unchanged. */
 export function fromNative(error: unknown): unknown {

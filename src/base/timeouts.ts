@@ -2,7 +2,7 @@
 // wait for a silent peer in real time. Nothing else changes them, and each thread has its own copy.
 
 export const TIMEOUTS = {
-  /** An outage causes a warning after this long. */
+  /** An outage is logged after this long. */
   longWait: 10_000,
   /** The time between a node's reports. */
   report: 10_000,
@@ -36,6 +36,10 @@ export const TIMEOUTS = {
   confirmation: 30_000,
   /** How long `problems()` waits for the writer. The consumers and the vault get twice as long. */
   problems: 5000,
+  /** The time between two checks for problems, and how long one that they find must last to be logged. */
+  problemCheck: 5000,
+  /** A handler that has been running for this long is a problem. */
+  hungHandler: 60_000,
   /** The shortest time that a bucket's module gets to load. */
   moduleLoading: 10_000,
 }

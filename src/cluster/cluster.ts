@@ -22,6 +22,7 @@ import type { NodeContext } from './bootstrap.js'
 import type { ForwardedAppends, ForwardedOutcomes } from './calls.js'
 import type { AppliedIndex, Change } from './chain.js'
 import { ClusterChanges } from './changes.js'
+import { NodeConditions } from './conditions.js'
 import { problemOf } from './errors.js'
 import { randomId } from './items.js'
 import { LEASES, LeaseManager } from './leases.js'
@@ -54,11 +55,11 @@ const PURGE = 'purgeBuckets'
 /** Creates a task that runs only when it is woken. Each report does that, and so repeats what has failed. */
 function onDemandTask({ session }: DeletionContext, what: string, step: () => Promise<void>): Task {
   const text = `The node could not ${what}, and will try again:`
-  const warning = { code: 'TETRALOG_NODE_UPKEEP', text } as const
+  const waiting = { text }
   const task = new Task({
     backoff: [Infinity, Infinity],
-    warning,
-    listedIn: session.health.failingTasks,
+    waiting,
+    listedIn: session.health.conditions,
   })
   void task.run(() => step().then(() => Infinity), Infinity)
   return task
@@ -74,6 +75,7 @@ export class Cluster {
   readonly #context: DeletionContext & DeclaringContext
   readonly #journal: TimeoutJournal
   readonly #changes: ClusterChanges
+  readonly #conditions: NodeConditions
   /** With this much lag the node counts as unhealthy, even if no call has failed. */
   readonly #stalledMs: number
   readonly #ticker: NodeJS.Timeout
@@ -102,6 +104,7 @@ export class Cluster {
     this.#journal = nodeContext.journal
     this.#changes = new ClusterChanges(context.path as string)
     this.members = members
+    this.#conditions = new NodeConditions(members, context.session.health.conditions)
     this.replica = new Replica(nodeContext, saved, {
       beforeExpiry: () => this.#unlessClosed(() => context.projections.catchUpAll()),
       applied: (changes, values) => this.#unlessClosed(() => this.#onApplied(changes, values)),
@@ -117,7 +120,12 @@ export class Cluster {
           ? undefined
           : this.report(),
     })
-    this.requests = new NodeRequests(state, this.leases, nodeContext.id)
+    this.requests = new NodeRequests(
+      state,
+      this.leases,
+      nodeContext.id,
+      context.session.health.conditions,
+    )
     this.tickets = new Tickets(state, context.contention)
     const urlOf = (id: string): string | undefined => members.urlOf(id)
     this.node = new Node(
@@ -174,6 +182,7 @@ export class Cluster {
       if (name.startsWith(REPORTS)) {
         await this.members.changed(name, isFresh)
         this.#changes.noteNodes(this.members.list())
+        this.#conditions.hearOthers(this.replica)
       } else if (name.startsWith(LEASES)) await this.leases.changed(name)
       else if (name.startsWith(REQUESTS)) await this.requests.changed(name)
       else if (name.startsWith(TICKETS)) await this.tickets.changed(name)
@@ -185,10 +194,11 @@ export class Cluster {
 
   /** Writes this node's report. Concurrent calls share one write. */
   report(): Promise<void> {
-    this.#reporting ??= this.members
-      .report(this.savedIndex)
+    this.#reporting ??= this.#conditions
+      .report((conditions) => this.members.report(this.savedIndex, undefined, conditions))
       .then(() => {
         this.#reportedAt = now()
+        this.#updateHealth()
       })
       .finally(() => {
         this.#reporting = undefined
@@ -216,10 +226,13 @@ export class Cluster {
 
   /** Publishes the node's replication problem, if any. Clients then move to a healthy node if they find one. */
   #updateHealth(): void {
-    const { failure } = this.node
+    const { failure, writeFailure } = this.node
+    const { health } = this.#context.session
     const stalled = this.#isStalled ? `It has not caught up for ${this.#stalledMs} ms.` : undefined
     const why = failure === undefined ? stalled : problemOf(failure).message
-    this.#context.session.health.problem = why && `The node does not follow its journal. ${why}`
+    health.problem = why && `The node does not follow its journal. ${why}`
+    health.writeProblem =
+      writeFailure && `The node cannot write to its journal. ${problemOf(writeFailure).message}`
   }
 
   #tick(): void {
@@ -227,7 +240,13 @@ export class Cluster {
     this.#noteCaughtUp()
     this.#updateHealth()
     const everyMs = this.leases.hasAny ? TIMEOUTS.reportWithLease : TIMEOUTS.report
-    if (this.node.failure !== undefined || now() - this.#reportedAt < everyMs - TICK_MS / 2) return
+    // Only a write can show that a journal accepts writes again.
+    const isDue =
+      now() - this.#reportedAt >= everyMs - TICK_MS / 2 ||
+      this.node.writeFailure !== undefined ||
+      this.#conditions.hasNews
+    this.#conditions.hearOthers(this.replica)
+    if (this.node.failure !== undefined || !isDue) return
     // Do not report while catching up, because the timestamp would be old by the time the report is stored.
     const { known, appliedIndex, progress } = this.replica
     if (known > appliedIndex.n && now() - progress.readAt < TICK_MS) return
@@ -253,7 +272,7 @@ export class Cluster {
       this.#pruneAt = now() + PRUNE_MS.later
       await this.prune(dateNow())
     } catch (error) {
-      // The node itself warns if it cannot follow its journal.
+      // That the node cannot follow its journal is a problem of its own.
       if (this.node.failure === undefined) throw error
     }
   }
@@ -270,9 +289,14 @@ export class Cluster {
   }
 
   /** A state log that cannot be read is reported as damage instead. */
-  problems(time = dateNow()): Promise<Problem[]> {
+  async problems(time = dateNow()): Promise<Problem[]> {
     const { journal } = this.replica.appliedIndex
-    return backupProblems(this.#context.state, journal, time).catch(() => [])
+    const ofBackup = await backupProblems(this.#context.state, journal, time).catch(() => [])
+    this.#updateHealth()
+    this.#conditions.hearOthers(this.replica)
+    // A node that does not follow its journal hears from nobody.
+    const isCurrent = this.#context.session.health.problem === undefined
+    return [...ofBackup, ...(isCurrent ? this.#conditions.ofSilentNodes(this.replica) : [])]
   }
 
   deletedDataUntil(deletionEpoch = this.#context.addon.deletionEpoch): Promise<number | undefined> {

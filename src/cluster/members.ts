@@ -1,6 +1,7 @@
 // Cluster membership. Each node regularly writes a report, its heartbeat, to the state log. The others use the reports
 // to decide whether it is alive, and whether their own clocks are right.
 
+import type { Condition } from '../base/conditions.js'
 import { dateNow, hostname, now } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { isFirstWarningOf, warn } from '../base/warnings.js'
@@ -28,6 +29,8 @@ export interface Report {
   /** The node's `PROTOCOL`. Releases up to 0.4.0 did not report it. */
   readonly protocol?: number
   readonly isClosed?: true | undefined
+  /** The problems that other nodes cannot find out themselves. */
+  readonly conditions?: readonly Condition[] | undefined
 }
 
 interface Member {
@@ -83,9 +86,10 @@ export class Members {
   report(
     { journal, n: item }: Pick<AppliedIndex, 'journal' | 'n'>,
     isClosed?: true,
+    conditions?: readonly Condition[],
   ): Promise<void> {
     const own = { run: this.run, host: hostname(), url: this.#url, protocol: PROTOCOL }
-    const report: Report = { ...own, item, journal, at: dateNow(), isClosed }
+    const report: Report = { ...own, item, journal, at: dateNow(), isClosed, conditions }
     return this.#state.set('node', REPORTS + this.id, encodeRecord(report), -1)
   }
 
@@ -113,6 +117,15 @@ export class Members {
       known?.report.run !== run ||
       known.report.isClosed === true ||
       currentAt - known.seenAt >= TIMEOUTS.nodeGone
+    )
+  }
+
+  /** Whether a node has missed a report. As in `isGone()`, silence is measured up to `currentAt`. */
+  isSilent(id: string, currentAt: number): boolean {
+    const known = this.#members.get(id)
+    return (
+      known !== undefined &&
+      (this.#isAway(known) || currentAt - known.seenAt >= 1.5 * TIMEOUTS.report)
     )
   }
 

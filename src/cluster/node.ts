@@ -14,7 +14,6 @@ import {
   wait,
 } from '../base/platform.js'
 import { publishNodeChange } from '../base/telemetry.js'
-import { warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import type { NativeNode } from '../native/binding.js'
 import { ProposalBackoff } from './backoff.js'
@@ -64,7 +63,7 @@ export class Node {
   readonly #forwarding: Forwarding | undefined
   readonly #backoff = new ProposalBackoff()
   readonly #waiters = new Waiters<Want>()
-  /** It is patient, because every append wakes it. It uses `#fail()` to warn, since that tells the reasons apart. */
+  /** It is patient, because every append wakes it. */
   readonly #task = new Task({
     keeps: 'process',
     backoff: [20, 500],
@@ -84,7 +83,6 @@ export class Node {
   #closingAt = Number.POSITIVE_INFINITY
   /** When this node last lost the race for an entry. */
   #lostAt = Number.NEGATIVE_INFINITY
-  #warned: string | undefined
 
   constructor(dependencies: NodeDependencies, replica: Replica) {
     const { native, link, journal } = dependencies
@@ -105,6 +103,11 @@ export class Node {
   /** Whether the node has caught up since it started, or since its last failure. */
   get hasCaughtUp(): boolean {
     return this.#checkAt > 0
+  }
+
+  /** The error of the last put, unless that succeeded. A journal that refuses writes may still answer reads. */
+  get writeFailure(): Error | undefined {
+    return this.#proposer.failure
   }
 
   /** Wakes the loop because there is work, and starts the timer that enforces timeouts. */
@@ -260,7 +263,6 @@ export class Node {
     this.#progressAt = now()
     if (this.failure === undefined) return
     this.failure = undefined
-    this.#warned = undefined
     this.#dependencies.onRecovery()
     publishNodeChange({
       path: this.#dependencies.directory,
@@ -288,14 +290,6 @@ export class Node {
         problem,
       })
     }
-    const isLasting =
-      problem.reason !== 'away' || now() - this.#progressAt >= this.#dependencies.timeoutMs
-    if (stays || !isLasting || this.#warned === problem.reason) return
-    this.#warned = problem.reason
-    warn(
-      'TETRALOG_JOURNAL',
-      `The node in ${this.#dependencies.directory} does not follow its journal. ${problem.message}`,
-    )
   }
 
   /**

@@ -35,6 +35,8 @@ interface InFlightChange {
 export class Proposer {
   /** The duration of the last put. */
   putMs = 0
+  /** The error of the last put, unless that succeeded. */
+  failure: Error | undefined
   readonly #context: NodeContext
   readonly #journal: Journal
   readonly #native: NativeNode
@@ -199,8 +201,10 @@ export class Proposer {
       : put()
     ).catch((error) => {
       this.#itemSize.shrink()
+      this.failure = error
       throw error
     })
+    this.failure = undefined
     this.putMs = now() - beganAt
     if (isStored || this.putMs > REFUSAL_MS) this.#itemSize.record(item.length, this.putMs)
     return isStored

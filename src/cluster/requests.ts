@@ -1,5 +1,6 @@
 // Sends requests to the node that holds a lease. Such requests are rare, so they and their replies travel through the
 // journal as state values, and need no connection between the nodes.
+import type { Conditions } from '../base/conditions.js'
 import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { isOutdatedDecision } from '../base/errors.js'
 import { isTemporary, longWait, Task } from '../base/loop/task.js'
@@ -33,11 +34,13 @@ export class NodeRequests {
   onRequest: ((name: string, question: unknown) => Promise<Reply>) | undefined
   readonly #state: StateLog
   readonly #leases: LeaseManager
+  readonly #conditions: Conditions
   readonly #prefix: string
   /** This node's pending requests, each with the function that wakes its caller. */
   readonly #pending = new Map<string, () => void>()
 
-  constructor(state: StateLog, leases: LeaseManager, node: string) {
+  constructor(state: StateLog, leases: LeaseManager, node: string, conditions: Conditions) {
+    this.#conditions = conditions
     this.#state = state
     this.#leases = leases
     this.#prefix = `${REQUESTS}${node}/`
@@ -130,8 +133,11 @@ export class NodeRequests {
       isTemporary(error) && this.#leases.fencingTokenOf(stored.name) !== undefined
     const store = async () =>
       (await this.#store(name, reply, erasure, token)) || this.#store(name, {}, erasure, token)
-    const warning = longWait('This node cannot store its reply to another node.')
-    await new Task({ backoff: [POLL_MS, 10 * POLL_MS], warning }).retry(store, mayRetry)
+    const waiting = longWait('This node cannot store its reply to another node.')
+    await new Task({ backoff: [POLL_MS, 10 * POLL_MS], waiting, listedIn: this.#conditions }).retry(
+      store,
+      mayRetry,
+    )
   }
 
   /**

@@ -54,7 +54,7 @@ export const confirmingTask = (who: string, onFailure?: () => void): Task =>
   new Task({
     keeps: 'process',
     backoff: [250, 2000],
-    warning: longWait(`${who} is waiting until its events are in the bucket.`),
+    waiting: longWait(`${who} is waiting until its events are in the bucket.`),
     onFailure: () => void onFailure?.(),
   })
 

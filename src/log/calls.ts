@@ -1,6 +1,7 @@
 // Declares the calls that the log itself makes to the writer. Each feature declares its calls in its own calls.ts.
 
-import type { BucketStats, ClusterStats, Problem, StoreStats } from '../types/index.js'
+import type { Condition } from '../base/conditions.js'
+import type { BucketStats, ClusterStats, Damage, Problem, StoreStats } from '../types/index.js'
 import type { Call, CallDeclaration } from './writer.js'
 
 /** Takes a packed submission, and returns the packed outcomes. */
@@ -50,6 +51,8 @@ export const CLUSTER_STATS: CallDeclaration<undefined, ClusterStats | undefined>
 /** What the writer contributes to `problems()`. */
 export interface WriterReport {
   readonly problems: readonly Problem[]
+  /** What the writer's components, its clients and other nodes have raised. */
+  readonly conditions: readonly Condition[]
   /** Whether the store was opened with `readOnly`, so that the reporting process does not actually write it. */
   readonly isReadOnly?: boolean
   readonly isBoundToVault?: boolean
@@ -69,6 +72,14 @@ export const WRITER_PROBLEMS: CallDeclaration<undefined, WriterReport & OfUpload
   name: 'writerProblems',
   action: 'problems()',
   right: 'read',
+}
+
+/** Makes the writer look for damage that a reader has found at some positions, or without them anywhere. */
+export const CHECK_DAMAGE: CallDeclaration<Damage['positions'], void> = {
+  name: 'checkDamage',
+  action: 'Reporting damage',
+  right: 'admin',
+  lasts: 'long',
 }
 
 /** Identifies an entry of a journal. */

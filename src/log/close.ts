@@ -31,6 +31,7 @@ export function closeStore(context: StoreContext): Promise<void> {
 
 async function closeContext(context: StoreContext): Promise<void> {
   const { session, queue, info, state, writer } = context
+  session.health.close()
   writer.beginClosing()
   queue.declarations.isClosing = true
   // If there is nothing to wait for, nothing is awaited, so that the store refuses further calls at once.

@@ -1,32 +1,31 @@
-// Remembers the in-memory projections of an open store that have failed, so that `problems()` can list them. An entry
-// is removed when its projection is closed or started again.
+// Lists the in-memory projections of an open store that have failed. An entry ends when its projection is closed or
+// started again.
 
-import type { Problem } from '../types/index.js'
-
-/** Without a limit, a program that starts a projection for each request could fill the memory. */
-const MAX_ENTRIES = 100
+import type { Conditions, Finding } from '../base/conditions.js'
 
 export class StoppedProjections {
-  readonly #entries = new Map<object, { readonly id: string; readonly problem: Problem }>()
+  readonly #conditions: Conditions
+  readonly #ids = new Map<object, string>()
 
-  /** Records a failed projection. `id` stays the same when the projection is started again. */
-  add(projection: object, id: string, problem: Problem): void {
-    if (this.#entries.size < MAX_ENTRIES) this.#entries.set(projection, { id, problem })
+  constructor(conditions: Conditions) {
+    this.#conditions = conditions
+  }
+
+  /** Records a failed projection, and logs it after `afterMs`. `id` stays the same when the projection is started again. */
+  add(projection: object, id: string, problem: Finding, afterMs: number): void {
+    this.#conditions.raise(projection, problem, afterMs)
+    if (this.#conditions.has(projection)) this.#ids.set(projection, id)
   }
 
   noteClosed(projection: object): void {
-    this.#entries.delete(projection)
+    this.#ids.delete(projection)
+    this.#conditions.end(projection)
   }
 
-  /** Removes the entries of a projection that is started again. `idOf` is called only if there are entries. */
+  /** Ends the entries of a projection that is started again. `idOf` is called only if there are entries. */
   noteStarted(idOf: () => string): void {
-    if (this.#entries.size === 0) return
+    if (this.#ids.size === 0) return
     const started = idOf()
-    for (const [projection, { id }] of this.#entries)
-      if (id === started) this.#entries.delete(projection)
-  }
-
-  list(): Problem[] {
-    return [...this.#entries.values()].map(({ problem }) => problem)
+    for (const [projection, id] of this.#ids) if (id === started) this.noteClosed(projection)
   }
 }

@@ -1,9 +1,7 @@
 // Store.connect(): opens a remote store.
 
 import { invalidArgument } from '../base/errors.js'
-import { clearInterval, queueMicrotask, setInterval } from '../base/platform.js'
-import { TIMEOUTS } from '../base/timeouts.js'
-import { warn } from '../base/warnings.js'
+import { queueMicrotask } from '../base/platform.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import type { StoreContext } from '../log/context.js'
 import { Session } from '../log/read/session.js'
@@ -13,7 +11,7 @@ import { NetworkDialer } from '../rpc/network-dialer.js'
 import { RemoteWakeUps, remoteEngine } from '../rpc/remote-engine.js'
 import type { Connection } from '../types/index.js'
 import type { CheckedConnectOptions } from './connect-options.js'
-import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter } from './remote.js'
+import { DEFAULT_IN_FLIGHT_BYTES, remoteContext, remoteWriter, watchProblems } from './remote.js'
 
 export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext> {
   const dialer = new NetworkDialer(to)
@@ -43,36 +41,14 @@ export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext
   )
   const connection = (): Connection =>
     Object.freeze({ state: rpc.state, url: dialer.url.href, problem: rpc.problem })
-  const notify =
-    to.onConnectionChange ?? warnOfOutages(rpc, Math.min(TIMEOUTS.longWait, dialer.timeoutMs))
   let { state } = rpc
   rpc.watch(() => {
     if (rpc.state === state) return
     state = rpc.state
     const changed = connection()
     // Deferred, so that an error in the listener is not mistaken for a failure of the connection.
-    queueMicrotask(() => notify(changed))
+    queueMicrotask(() => to.onConnectionChange?.(changed))
   })
+  watchProblems(context, rpc, dialer.timeoutMs)
   return { ...context, connection }
-}
-
-/** Returns a listener that warns once for each long outage, if anything is waiting for the connection. */
-function warnOfOutages(rpc: RpcClient, afterMs: number): (connection: Connection) => void {
-  let timer: NodeJS.Timeout | undefined
-  const check = (): void => {
-    if (!rpc.isNeeded) return
-    clearInterval(timer)
-    warn(
-      'TETRALOG_CONNECTION',
-      `Subscriptions, projections and consumers of a connected store receive nothing, and resume when the problem is resolved. ${rpc.problem}`,
-    )
-  }
-  return ({ state }) => {
-    if (state === 'reconnecting' || state === 'degraded')
-      timer ??= setInterval(check, afterMs).unref()
-    else {
-      clearInterval(timer)
-      timer = undefined
-    }
-  }
 }

@@ -14,6 +14,7 @@ import { DeclarationRecord } from '../features/encryption/declaration-record.js'
 import { recordCopies } from '../features/encryption/undeclared-envelopes.js'
 import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
+import { startChecks } from '../features/problems/checks.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import { Submissions } from '../log/append/submissions.js'
 import { BucketDurability, type BucketLevel } from '../log/bucket-durability.js'
@@ -85,6 +86,7 @@ export async function openDirectory(
   if (node !== undefined) await becomeNode(context, node, options)
   if (!options.readOnly) await context.declaration.recover()
   if (isUpgrade) await context.retention.noteUpgrade()
+  startChecks(context)
   return context
 }
 
@@ -103,20 +105,28 @@ export async function becomeNode(
   }
 }
 
-export function openMemory(
+export async function openMemory(
   options: EngineOptions & { readonly time: SimulatedTime | undefined },
 ): Promise<EmbeddedContext> {
   const { time, maxPayloadBytes, segmentMaxBytes, integrity } = options
-  return openOwn(options, undefined, NO_PROGRESS, time ?? systemTime, async (_, onOutcomes) => {
-    const native = await nativeStore.memory(
-      maxPayloadBytes,
-      segmentMaxBytes,
-      time?.native,
-      onOutcomes,
-      integrity,
-    )
-    return time === undefined ? native : observed(native, time)
-  })
+  const context = await openOwn(
+    options,
+    undefined,
+    NO_PROGRESS,
+    time ?? systemTime,
+    async (_, onOutcomes) => {
+      const native = await nativeStore.memory(
+        maxPayloadBytes,
+        segmentMaxBytes,
+        time?.native,
+        onOutcomes,
+        integrity,
+      )
+      return time === undefined ? native : observed(native, time)
+    },
+  )
+  startChecks(context)
+  return context
 }
 
 /** Opens an engine with progress reports. If it opens despite an abort, it is closed again. */
@@ -154,7 +164,7 @@ export function newContext(
     shutdown,
     order: new CallOrder(session, queue, shutdown),
     ownProjections: new Set<OwnProjection>(),
-    stoppedProjections: new StoppedProjections(),
+    stoppedProjections: new StoppedProjections(session.health.conditions),
     ownConsumers: new Map(),
   }
 }

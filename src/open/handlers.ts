@@ -35,7 +35,7 @@ import { runProjection } from '../features/folds/run-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
 import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
-import { unknown, writerReport } from '../features/problems/of-writer.js'
+import { checkDamage, unknown, writerReport } from '../features/problems/of-writer.js'
 import * as schemaCalls from '../features/schemas/calls.js'
 import { noteCheckedSchemas, setSchemaFacts } from '../features/schemas/records.js'
 import { setValues } from '../features/snapshots/set-values.js'
@@ -142,6 +142,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
       ])
     return { ...report, problems: [...report.problems, ...held], bucket: context.bucket?.stats() }
   }),
+  handle(logCalls.CHECK_DAMAGE, checkDamage),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
   handleOnce(REMOVE_NODE, (context, id, effect) =>
     removeNodeHere(clusterOf(context).members, id, effect),
@@ -149,7 +150,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handle(TREE_HEAD, async (context, size) => {
     // Anchor the rules before a head is signed, so that an older state/ cannot change what the head means. If this
-    // fails, retention issues a warning.
+    // fails, retention lists a problem.
     if (size === undefined && !context.info.isNode) await context.retention.anchor().catch(() => {})
     return withTree(context, (addon) => addon.treeHead(size))
   }),

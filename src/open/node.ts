@@ -7,7 +7,6 @@ import { join, resolve } from 'node:path'
 import { fromNative } from '../base/errors.js'
 import type { Integrity } from '../base/integrity.js'
 import { now, parseJson, wait } from '../base/platform.js'
-import { warn } from '../base/warnings.js'
 import {
   describeLog,
   findAppliedIndex,
@@ -152,7 +151,7 @@ export async function joinCluster(
   await awaitCatchUp(cluster, journal, given.timeoutMs, context.addon, progressOptions)
 }
 
-/** Leaves a damaged node readable, like any damaged store, and warns that it gets no new events. */
+/** Leaves a damaged node readable, like any damaged store, and lists that it gets no new events. */
 function markDamaged(context: EmbeddedContext, directory: string, { label = '' }: Journal): void {
   const message = `The copy in ${directory} is damaged, so it gets no new events: recreate this node with 'tetralog clone', or try Store.repair().`
   const problem = { reason: 'local', message } as const
@@ -168,7 +167,6 @@ function markDamaged(context: EmbeddedContext, directory: string, { label = '' }
     nodes: [],
     problem,
   }
-  warn('TETRALOG_JOURNAL', message)
 }
 
 /**

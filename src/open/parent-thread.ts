@@ -1,12 +1,15 @@
 // A worker thread's connection to the thread that started it.
 import process from 'node:process'
 import { getEnvironmentData, type MessagePort, parentPort } from 'node:worker_threads'
+import { thread } from '../base/conditions.js'
 import { childThreads, type ThreadWarning } from './threads.js'
 
 export const parent = parentPort as MessagePort
 
 /** Tests set this for the threads that they start, so that those commit lone appends on a slow machine too. */
 export const quickCommitMs = getEnvironmentData('tetralog.quickCommitMs') as number | undefined
+
+thread.isOfStore = true
 
 // Replaces the listener with which Node.js prints warnings, so that they are emitted in the program's thread instead.
 process

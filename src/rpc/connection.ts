@@ -27,6 +27,7 @@ import type { CallDeclaration } from '../log/writer.js'
 import { PROTOCOL } from '../native/layouts.js'
 import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
+import { ClientConditions } from './conditions.js'
 import type { HandshakeRequest, HandshakeResponse } from './handshake.js'
 import { EngineBytes, encode, KIND, type Message } from './messages.js'
 import { OpenReads } from './open-reads.js'
@@ -130,6 +131,7 @@ export class RpcConnection implements Receiver {
   /** This connection's contribution to `Share.unsentBytes`. */
   #sharedBytes = 0
   readonly #unwatch: (() => void)[] = []
+  #conditions: ClientConditions | undefined
   #onDone!: () => void
 
   constructor(channel: Channel, options: ConnectionOptions) {
@@ -169,12 +171,23 @@ export class RpcConnection implements Receiver {
       else if (!this.#isClosing) this.#run(id, value as CallMessage, kind === KIND.repeat, bytes)
     } else if (kind === KIND.stop) this.#stop(id, typeof value === 'string' ? value : undefined)
     else if (kind === KIND.ping) this.#send(KIND.pong, 0, null)
+    else if (kind === KIND.conditions) this.#takeConditions(value)
     else if (kind === KIND.reply || kind === KIND.refusal) {
       const request = this.#callbacks.get(id)
       this.#callbacks.delete(id)
       if (kind === KIND.reply) request?.resolve(value)
       else request?.reject(fromData({ ...(value as ErrorData) }))
     }
+  }
+
+  /** A limited token neither learns of the store's problems, nor adds to them. */
+  #takeConditions(given: unknown): void {
+    const { session, isLimited } = this.#options.context
+    if (!this.isEstablished || isLimited || !this.#channel.isOpen) return
+    this.#conditions ??= new ClientConditions(session.health.conditions, (conditions) =>
+      this.#send(KIND.conditions, 0, conditions),
+    )
+    this.#conditions.receive(given)
   }
 
   async #handshake(
@@ -511,6 +524,7 @@ export class RpcConnection implements Receiver {
 
   ended(): void {
     for (const unwatch of this.#unwatch) unwatch()
+    this.#conditions?.close()
     this.#countUnsent()
     for (const id of this.#calls.keys()) this.#stop(id)
     this.#makeRoom()

@@ -18,6 +18,8 @@ export const KIND = {
   pong: 11,
   /** A key has become contended, or is no longer contended. */
   mark: 12,
+  /** The conditions of a client, or all that the writer knows. */
+  conditions: 13,
 } as const
 
 export interface Message {

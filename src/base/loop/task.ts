@@ -1,10 +1,10 @@
 // The one kind of background work. A task repeats a step until it is stopped. A step that fails is repeated after a
-// backoff, and meanwhile the task's `problem` and a warning say what it is waiting for, and since when.
+// backoff, and meanwhile the task's `problem` and a condition say what it is waiting for, and since when.
+import type { Conditions } from '../conditions.js'
 import { messageOf } from '../describe.js'
 import { CodedError, fromNative, hasCode, isBucketUnavailable, isUnreachable } from '../errors.js'
 import { random, type Weak, weakRef } from '../platform.js'
 import { TIMEOUTS } from '../timeouts.js'
-import { warn } from '../warnings.js'
 import { systemTime, type Time, type Timer } from './time.js'
 
 /** The first and the longest pause after a failure, in milliseconds. */
@@ -31,24 +31,16 @@ export interface Failures {
   readonly failures: number
 }
 
-/** A warning with the error's message after `text`. It comes for each new message, or once if a series lasts `afterMs`. */
-interface Warning {
-  readonly code: `TETRALOG_${string}`
+/** What a failing task is waiting for. The error's message follows `text`. It is logged once it has lasted `afterMs`. */
+interface Waiting {
   readonly text: string
   readonly afterMs?: number
 }
 
-/** The warning of a task for which a short outage is normal. */
-export const longWait = (text: string, code: Warning['code'] = 'TETRALOG_WAITING'): Warning => ({
-  code,
-  text,
-  afterMs: TIMEOUTS.longWait,
-})
+/** For a task for which a short outage is normal. */
+export const longWait = (text: string): Waiting => ({ text, afterMs: TIMEOUTS.longWait })
 
 const waitedSince = (time: number): string => `It has waited since ${new Date(time).toISOString()}.`
-
-/** Says why some background work is making no progress. */
-export type TaskStatus = Pick<Task, 'status'>
 
 export interface TaskSettings {
   /** The store's clock. Leave it out if the task waits for the world outside, which a fake clock does not move. */
@@ -60,9 +52,9 @@ export interface TaskSettings {
   readonly backoff: Backoff
   /** Whether a backoff lasts its full time even if the task is woken. */
   readonly ignoresWakeUpsInBackoff?: boolean
-  readonly warning?: Warning
-  /** A set that has the task while it is failing. `problems()` lists the one in a store's `Health`. */
-  readonly listedIn?: Set<TaskStatus> | undefined
+  readonly waiting?: Waiting
+  /** Where the task is listed while it fails. Leave it out if a consumer's `problem` has the task's `status`. */
+  readonly listedIn?: Conditions | undefined
   /** Called after each failure. It may return a pause that replaces the backoff, or throw to end the task. */
   onFailure?(problem: Failures): number | undefined | Promise<number | undefined>
 }
@@ -78,7 +70,6 @@ export class Task {
   #endSleep: ((isEarly: boolean) => void) | undefined
   #isWoken = false
   #ignoresWakeUps = false
-  #warnedOf: string | undefined
 
   constructor(settings: TaskSettings) {
     this.#settings = settings
@@ -99,7 +90,7 @@ export class Task {
   /** Says what the task is waiting for, and since when, unless it is making progress. */
   get status(): string | undefined {
     const { problem } = this
-    const text = this.#settings.warning?.text
+    const text = this.#settings.waiting?.text
     return problem && `${text} ${messageOf(problem.error)} ${waitedSince(problem.since)}`
   }
 
@@ -133,7 +124,7 @@ export class Task {
         return result
       } catch (error) {
         if (mayRetry(error)) await this.backOff(error)
-        else this.#settings.listedIn?.delete(this)
+        else this.#settings.listedIn?.end(this)
         if (!mayRetry(error) || this.isStopped) throw error
       }
     }
@@ -141,21 +132,21 @@ export class Task {
 
   /** Ends a series of failures. */
   succeeded(): void {
-    this.problem = this.#warnedOf = undefined
-    this.#settings.listedIn?.delete(this)
+    if (this.problem === undefined) return
+    this.problem = undefined
+    this.#settings.listedIn?.end(this)
   }
 
-  /** Records a failure, warns of it if that is due, and returns the backoff. */
+  /** Records a failure, lists it, and returns the backoff. */
   failed(thrown: unknown): number {
     const [error, at] = [fromNative(thrown), this.#time.now()]
     const { since = at, failures = 0 } = this.problem ?? {}
     this.problem = { error, since, failures: failures + 1 }
-    if (!this.isStopped) this.#settings.listedIn?.add(this)
-    const { code, text, afterMs = 0 } = this.#settings.warning ?? {}
-    const subject = afterMs > 0 ? code : messageOf(error)
-    if (code && subject !== this.#warnedOf && at - since >= afterMs && !this.isStopped) {
-      this.#warnedOf = subject
-      warn(code, `${text} ${messageOf(error)}`, afterMs > 0 ? waitedSince(since) : undefined)
+    const { listedIn, waiting: { afterMs = 0 } = {} } = this.#settings
+    if (listedIn !== undefined && !this.isStopped) {
+      const problem = { code: 'TASK_FAILING', message: this.status as string } as const
+      // The task's clock may be a fake one, so it decides whether the time has passed.
+      listedIn.raise(this, problem, at - since >= afterMs ? 0 : afterMs)
     }
     return backoffMs(failures + 1, this.#settings.backoff)
   }
@@ -189,7 +180,7 @@ export class Task {
 
   stop(reason?: unknown): void {
     this.#stop ??= { reason }
-    this.#settings.listedIn?.delete(this)
+    this.#settings.listedIn?.end(this)
     this.#stopping?.abort(reason)
     this.#ring()
   }

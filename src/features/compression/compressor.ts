@@ -12,9 +12,9 @@ const MAX_RETRY_MS = 600_000
 /** Runs until the store is closed or collected. It keeps neither the store nor the process alive. */
 export function startCompressing(weak: Weak<Session>, afterBytes: number): void {
   const text = `A segment of the store at ${weak.deref()?.path} could not be compressed, and stays as it is:`
-  const warning = { code: 'TETRALOG_COMPRESSION', text } as const
-  const listedIn = weak.deref()?.health.failingTasks
-  const task = new Task({ backoff: [CHECK_MS, MAX_RETRY_MS], warning, listedIn })
+  const waiting = { text }
+  const listedIn = weak.deref()?.health.conditions
+  const task = new Task({ backoff: [CHECK_MS, MAX_RETRY_MS], waiting, listedIn })
   void task.run(async () => {
     const session = weak.deref()
     try {

@@ -5,7 +5,6 @@ import { fromData, isLogReplaced } from '../../base/error-data.js'
 import { TetralogError } from '../../base/errors.js'
 import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
-import { isFirstWarning, warn } from '../../base/warnings.js'
 import type { Session } from '../../log/read/session.js'
 import type { Deferral } from './run/retries.js'
 import type { StoreWait } from './state/key.js'
@@ -79,15 +78,6 @@ export const waitFor = (error: TetralogError, position?: number): Deferral => ({
     longestMs: LONGEST_PAUSE_MS,
   }),
 })
-
-export function warnOfWait(consumer: string, error: TetralogError): void {
-  const lacksField = error.code === 'ERR_MISSING_FIELD'
-  if (
-    !isFirstWarning('waits for the store', `${consumer}\0${lacksField ? error.fact : error.code}`)
-  )
-    return
-  warn('TETRALOG_WAITING', `The consumer '${consumer}' is waiting. ${impersonalSummary(error)}`)
-}
 
 /** The `problem` of a consumer whose events wait. */
 export const waitProblem = (consumer: string, { reason, since }: StoreWait): string =>

@@ -4,14 +4,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { fromNative, invalidArgument, isOutdatedDecision, isStateLost } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
-import { isTemporary, Task, type TaskStatus } from '../../base/loop/task.js'
+import { isTemporary, Task } from '../../base/loop/task.js'
 import { type Time, within } from '../../base/loop/time.js'
 import { now, setTimeout } from '../../base/platform.js'
 import { channels, traced } from '../../base/telemetry.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import { boolean, readFields } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
-import { isFirstWarningOf, warn } from '../../base/warnings.js'
 import type { StoreContext } from '../../log/context.js'
 import type { StoreInfo } from '../../log/info.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -139,9 +138,8 @@ export class RetentionRules {
   readonly #mutex = new Mutex()
   #pauseTimer: NodeJS.Timeout | undefined
   readonly #space: ExpiredSpace
-  readonly #warnedSteps = new Set<string>()
-  /** The steps that failed when they last ran, as `problems()` lists them. */
-  readonly #failing = new Map<string, TaskStatus>()
+  /** The steps that failed when they last ran. */
+  readonly #failing = new Set<string>()
   /** Rules that were stored by a call which then failed to apply them. Setting such a rule again applies it. */
   readonly #unapplied = new Set<string>()
 
@@ -160,15 +158,15 @@ export class RetentionRules {
     this.#space = new ExpiredSpace(session, state)
     inUse.set(session, this)
     const text = 'Could not read the retention rules, and will try again:'
-    const warning = { code: 'TETRALOG_RETENTION_FAILED', text } as const
+    const waiting = { text }
     const backoff = [MINUTE_MS, HOUR_MS] as const
     this.#task = new Task({
       time,
       kind: 'maintenance',
       keeps: 'nothing',
       backoff,
-      warning,
-      listedIn: session.health.failingTasks,
+      waiting,
+      listedIn: session.health.conditions,
     })
     void this.#task.run(() => this.#applyAll(), Infinity)
   }
@@ -307,10 +305,10 @@ export class RetentionRules {
     const changes = this.#changes
     const isOutdated = () => this.#changes !== changes
     let pause: number | undefined
-    const obsolete = new Set(this.#failing.keys())
+    const obsolete = new Set(this.#failing)
     const run = (step: string, work: () => Promise<unknown>) => {
       obsolete.delete(step)
-      return this.#runOrWarn(step, work)
+      return this.#runOrList(step, work)
     }
     await run('note the retention rules in the log', () => this.anchor())
     try {
@@ -332,7 +330,6 @@ export class RetentionRules {
       if (isStateLost(error)) {
         obsolete.delete(RULES_LOST)
         this.#setStatus(RULES_LOST, RULES_LOST)
-        this.#warnOfLostRules()
       }
     }
     const took = now() - startedAt
@@ -404,35 +401,25 @@ export class RetentionRules {
     else this.#heldBy.delete(name)
   }
 
-  /** Warns once that rules may be lost, because most programs never list them and would not notice. */
-  #warnOfLostRules(): void {
-    if (this.#task.isStopped || !isFirstWarningOf(this, 'lost rules')) return
-    warn('TETRALOG_STATE_LOST', RULES_LOST)
-  }
-
-  /** Runs a task, and warns the first time that it fails. The next run of the rules tries it again. */
-  async #runOrWarn(task: string, work: () => Promise<unknown>): Promise<void> {
+  /** Runs a step, which is listed as a problem until it succeeds in a later run of the rules. */
+  async #runOrList(step: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()
-      this.#setStatus(task, undefined)
+      this.#setStatus(step, undefined)
     } catch (error) {
-      const status = `Could not ${task}, and will try again: ${(error as Error).message}`
-      this.#setStatus(task, status)
-      if (this.#task.isStopped || this.#warnedSteps.has(task)) return
-      this.#warnedSteps.add(task)
-      warn('TETRALOG_RETENTION_FAILED', status)
+      this.#setStatus(step, `Could not ${step}, and will try again: ${(error as Error).message}`)
     }
   }
 
-  #setStatus(step: string, status: string | undefined): void {
-    const { failingTasks } = this.#session.health
-    const former = this.#failing.get(step)
-    if (former !== undefined) failingTasks.delete(former)
-    this.#failing.delete(step)
-    if (status === undefined) return
-    const entry = { status }
-    this.#failing.set(step, entry)
-    failingTasks.add(entry)
+  #setStatus(step: string, message: string | undefined): void {
+    const { conditions } = this.#session.health
+    if (message === undefined) {
+      this.#failing.delete(step)
+      conditions.end(step)
+    } else if (!this.#task.isStopped) {
+      this.#failing.add(step)
+      conditions.raise(step, { code: 'TASK_FAILING', message })
+    }
   }
 }
 

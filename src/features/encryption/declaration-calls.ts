@@ -10,7 +10,6 @@ import type { CallDeclaration } from '../../log/writer.js'
 import type { PositionRange } from './ranges.js'
 
 export const ARGUMENT = 'options.encryption.personal'
-export const CODE = 'TETRALOG_DECLARATION'
 
 export interface DeclareRequest extends FieldFindings {
   readonly facts: Readonly<Record<string, DeclaredFact>>

@@ -28,7 +28,7 @@ import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
 import { deletionReading } from '../deletion/deletions.js'
-import { ARGUMENT, CODE, type DeclareRequest } from './declaration-calls.js'
+import { ARGUMENT, type DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
 import { mayHaveLostDeclaration } from './lost-declaration.js'
 import { findStoredInClear } from './stored-in-clear.js'
@@ -97,8 +97,8 @@ export class DeclarationRecord {
     const task = new Task({
       keeps: 'nothing',
       backoff: [1000, 600_000],
-      warning: { code: CODE, text },
-      listedIn: session.health.failingTasks,
+      waiting: { text },
+      listedIn: session.health.conditions,
     })
     const record = async (): Promise<number> => {
       if (session.closed || !lacksStored()) task.stop()

@@ -12,7 +12,6 @@ import { clearNames } from '../../log/personal/read/declarations.js'
 import { newestPosition } from '../../log/read/session.js'
 import {
   ARGUMENT,
-  CODE,
   DECLARE_PERSONAL,
   ENCRYPT_DROPPED,
   STOP_ENCRYPTING,
@@ -75,8 +74,8 @@ export async function recordOwnDeclaration(
   const task = new Task({
     keeps: 'nothing',
     backoff: [1000, 30_000],
-    warning: { code: CODE, text },
-    listedIn: session.health.failingTasks,
+    waiting: { text },
+    listedIn: session.health.conditions,
   })
   let checked: Check | undefined
   let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0

@@ -81,6 +81,11 @@ export class VaultGate {
     return this.#binding.verify()
   }
 
+  /** Rejects if this process has missed a rotation of the master key. */
+  checkMasterKeys(): Promise<void> {
+    return this.#vault.checkRing()
+  }
+
   async forReading(): Promise<Pick<Vault, 'newest' | 'unwrap'>> {
     await inVault(awaitCurrentCopy(this.store))
     await this.#binding.verify()

@@ -84,8 +84,8 @@ export class KeyCache implements DataKeys {
     this.#errorKeys = new ErrorKeys(gate)
     this.#task = new Task({
       backoff: [RETRY_MS, RETRY_MS],
-      warning: longWait('The store cannot follow the erasures in its vault, and keeps trying.'),
-      listedIn: gate.session.health.failingTasks,
+      waiting: longWait('The store cannot follow the erasures in its vault, and keeps trying.'),
+      listedIn: gate.session.health.conditions,
     })
   }
 

@@ -22,7 +22,7 @@ import { mixedFieldsOf } from '../../log/personal/read/mixed-fields.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
-import { ARGUMENT, CODE, DECLARE_PERSONAL } from './declaration-calls.js'
+import { ARGUMENT, DECLARE_PERSONAL } from './declaration-calls.js'
 
 /** How many events of a fact are decrypted while the store opens. */
 const EVENTS_AT_START = 1000
@@ -135,8 +135,8 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
   const task = new Task({
     keeps: 'nothing',
     backoff: [1000, 600_000],
-    warning: { code: CODE, text },
-    listedIn: session.health.failingTasks,
+    waiting: { text },
+    listedIn: session.health.conditions,
   })
   const isUnchecked = ([fact, field]: FactField): boolean =>
     declarations.history.unchecked.some((one) => one[0] === fact && one[1] === field)

@@ -13,7 +13,7 @@ import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 import type { Receipt } from '../../types/index.js'
-import { CODE, DECLARE_PERSONAL } from './declaration-calls.js'
+import { DECLARE_PERSONAL } from './declaration-calls.js'
 import { isEncrypted } from './loosening.js'
 import { factsOf, SAMPLE } from './stored-in-clear.js'
 import { checkFirstUndeclared } from './tightening.js'
@@ -97,8 +97,8 @@ export async function surveyUndeclared({ session, queue, writer }: StoreContext)
   const task = new Task({
     keeps: 'nothing',
     backoff: [1000, 600_000],
-    warning: { code: CODE, text },
-    listedIn: session.health.failingTasks,
+    waiting: { text },
+    listedIn: session.health.conditions,
   })
   const survey = async (): Promise<number> => {
     if (session.closed) task.stop()

@@ -83,7 +83,7 @@ export class ProjectionFailures {
       isFirstWarningOf(this, 'failure')
     ) {
       const text = `The projection '${name}' is waiting, and will try again. ${message}`
-      warn('TETRALOG_PROJECTION_FAILED', text, framesOf(error).slice(1) || undefined)
+      warn('TETRALOG_HANDLER_FAILED', text, framesOf(error).slice(1) || undefined)
     }
     return backoffMs(attempt, BACKOFF)
   }

@@ -73,7 +73,7 @@ export class ProjectionLease {
     this.#context = context
     this.#holder = holder
     const text = `The projection '${name}' cannot save its status, and keeps trying.`
-    this.#task = new Task({ backoff: [0, 0], warning: longWait(text) })
+    this.#task = new Task({ backoff: [0, 0], waiting: longWait(text) })
     this.#ownership = new Ownership({
       ...{ context, name, owner: this.#owner },
       prepare: (lost) => this.#prepare(lost),

@@ -264,7 +264,7 @@ class ExternalProjection implements SqlProjection {
     const { error } = this.#failure
     if (this.#hasBegun)
       warn(
-        'TETRALOG_PROJECTION_STOPPED',
+        'TETRALOG_HANDLER_FAILED',
         `The projection '${name}' stopped. ${this.#runner.stopMessage ?? messageOf(error)}`,
       )
     throw error

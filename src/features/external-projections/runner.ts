@@ -8,7 +8,6 @@ import { isTemporary, longWait, Task } from '../../base/loop/task.js'
 import { clearInterval, now, setInterval } from '../../base/platform.js'
 import type { ProgramFault } from '../../base/projection-target.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
-import { warn } from '../../base/warnings.js'
 import { confirmingTask, mayConfirmLater } from '../../log/bucket-durability.js'
 import { SYNC } from '../../log/calls.js'
 import { positionOf } from '../../log/codec/checkpoint.js'
@@ -92,8 +91,6 @@ export class Runner implements LeaseHolder {
   #skippedCounted = 0
   /** Whether the checkpoint has yet to be compared with the log. */
   #mustCheck = true
-  /** The last call to the database whose long wait has caused a warning. */
-  #warnedOf: Tables['pending']
 
   constructor(
     context: StoreContext,
@@ -111,7 +108,7 @@ export class Runner implements LeaseHolder {
     // The task uses the system's clock, because it waits for another database.
     this.task = new Task({
       backoff: [POLL_MS, POLL_MS],
-      warning: longWait(`The projection '${definition.name}' is waiting for the store.`),
+      waiting: longWait(`The projection '${definition.name}' is waiting for the store.`),
       onFailure: ({ error }) => (isTemporary(error) ? undefined : Promise.reject(error)),
     })
     this.#confirming = confirmingTask(`The projection '${definition.name}'`)
@@ -155,19 +152,6 @@ export class Runner implements LeaseHolder {
     return `The projection '${this.#definition.name}' has waited for its database for over ${TIMEOUTS.longWait / 1000} seconds. ${cause}`
   }
 
-  /**
-   * Warns once of a database call that hangs before `reset` or `apply` is called. After that point, the transaction
-   * issues its own warning.
-   */
-  #warnOfLongWait(): void {
-    const { pending } = this.#tables
-    const problem =
-      pending?.hasBegunWork || pending === this.#warnedOf ? undefined : this.#longWait()
-    if (problem === undefined) return
-    this.#warnedOf = pending
-    warn('TETRALOG_WAITING', problem)
-  }
-
   replaceMessage(substitute: string): void {
     this.#failures.replaceMessage(substitute)
   }
@@ -195,10 +179,7 @@ export class Runner implements LeaseHolder {
 
   /** Runs until the projection closes. Rejects with any error that a retry cannot fix. */
   async run(): Promise<void> {
-    const reports = setInterval(() => {
-      this.#lease?.report()
-      this.#warnOfLongWait()
-    }, POLL_MS).unref()
+    const reports = setInterval(() => this.#lease?.report(), POLL_MS).unref()
     try {
       const { onProgress } = this.#definition
       this.#progress =

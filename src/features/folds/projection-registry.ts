@@ -58,10 +58,10 @@ export class ProjectionRegistry {
     this.#registrar = new Task({
       keeps: 'nothing',
       backoff: [1000, 60_000],
-      warning: longWait(
+      waiting: longWait(
         'The start of a projection cannot be recorded, and retention rules wait for that.',
       ),
-      listedIn: session.health.failingTasks,
+      listedIn: session.health.conditions,
     })
     this.#session = session
     this.#state = state

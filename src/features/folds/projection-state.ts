@@ -333,7 +333,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
    */
   #startHeartbeat(key: StateKey): void {
     const { time, writer } = this.#context
-    const warning = longWait(
+    const waiting = longWait(
       `The projection '${this.fold}' cannot record that it is still running.`,
     )
     const backoff = [DAY_MS / 24, DAY_MS] as const
@@ -342,8 +342,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       kind: 'maintenance',
       keeps: 'nothing',
       backoff,
-      warning,
-      listedIn: this.#context.session.health.failingTasks,
+      waiting,
+      listedIn: this.#context.session.health.conditions,
     })
     void this.#heartbeat.run(async () => {
       await writer.call(TOUCH_PROJECTION, key)

@@ -4,7 +4,6 @@ import { messageOf } from '../../base/describe.js'
 import { CodedError, hasCode } from '../../base/errors.js'
 import { longWait, Task } from '../../base/loop/task.js'
 import { parseJson, pause, wait, weakRef } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import type { WriterContext } from '../../log/context.js'
 import { reportProgress } from '../../log/progress-call.js'
 import { checkStrings } from '../../log/read/filter.js'
@@ -105,9 +104,9 @@ export async function listIndexes({ session }: WriterContext): Promise<IndexInfo
 /** Starts building the indexes that are defined but have no files, as in a restored backup. */
 export function resumeIndexes(context: WriterContext): void {
   const weak = weakRef(context)
-  const warning = longWait('The store is waiting to resume building its indexes.')
-  const listedIn = context.session.health.failingTasks
-  const task = new Task({ backoff: [RESUME_MS, 60 * RESUME_MS], warning, listedIn })
+  const waiting = longWait('The store is waiting to resume building its indexes.')
+  const listedIn = context.session.health.conditions
+  const task = new Task({ backoff: [RESUME_MS, 60 * RESUME_MS], waiting, listedIn })
   const resume = async () => {
     const alive = weak.deref()
     return alive?.indexLock.run(() => updateDefinitions(alive))
@@ -116,10 +115,8 @@ export function resumeIndexes(context: WriterContext): void {
     .then(() => task.retry(resume))
     .catch((error: unknown) => {
       if (weak.deref()?.session.closed !== false || hasCode(error, 'ERR_CLOSED')) return
-      warn(
-        'TETRALOG_WAITING',
-        `The store could not resume building its indexes, and tries again when it is next opened. ${messageOf(error)}`,
-      )
+      const message = `The store could not resume building its indexes, and tries again when it is next opened. ${messageOf(error)}`
+      listedIn.raise('resuming indexes', { code: 'TASK_FAILING', message })
     })
 }
 

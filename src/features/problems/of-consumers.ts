@@ -1,6 +1,7 @@
 // The problems of a store's consumers, and of its SQL projections, which report their status as consumers do.
 
-import { timeoutSignal } from '../../base/platform.js'
+import type { Finding } from '../../base/conditions.js'
+import { now, timeoutSignal } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
 import { LogQuery } from '../../log/read/query.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
@@ -17,15 +18,28 @@ import { outdatedTables } from '../external-projections/outdated.js'
  */
 const SEARCH_MS = 2000
 
+/** The recent results of those searches, by consumer. A periodic check spends at most a hundredth of its time on each. */
+export type Searches = Map<string, { readonly isFinished: boolean; readonly validUntil: number }>
+
 /**
  * Lists the problems of all consumers. A read-only store cannot tell which are running, so it reports none as stopped.
  */
 export async function consumerProblems(
   context: StoreContext,
   isReadOnly = false,
-): Promise<Problem[]> {
-  const problems: Problem[] = []
-  const deadline = timeoutSignal(SEARCH_MS)
+  searches: Searches = new Map(),
+): Promise<Finding[]> {
+  const problems: Finding[] = []
+  let deadline: AbortSignal | undefined
+  for (const [name, { validUntil }] of searches) if (validUntil <= now()) searches.delete(name)
+  const hasWork = async (info: ConsumerInfo, record: ConsumerRecord): Promise<boolean> => {
+    const [known, start] = [searches.get(info.name), now()]
+    if (known !== undefined) return !known.isFinished
+    deadline ??= timeoutSignal(SEARCH_MS)
+    const found = await isFinished(context, info, record, deadline)
+    searches.set(info.name, { isFinished: found, validUntil: start + 100 * (now() - start) })
+    return !found
+  }
   for await (const page of context.state.listAll('consumer', '')) {
     const names = page.map(({ name }) => name)
     const infos = await context.writer.call(GET_CONSUMERS, names)
@@ -34,8 +48,7 @@ export async function consumerProblems(
       if (saved === undefined) continue
       // Problems end up in logs and alerts, so an encrypted message is left encrypted.
       const [info, record] = [await withReadableError(undefined, saved), decodeConsumer(value)]
-      const isStopped =
-        !info.running && !isReadOnly && !(await isFinished(context, info, record, deadline))
+      const isStopped = !info.running && !isReadOnly && (await hasWork(info, record))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
       if (record.isExternal)
         problems.push(
@@ -70,9 +83,10 @@ async function isFinished(
   }
 }
 
-const problemOf = ({ name, error }: ConsumerInfo, code: ProblemCode, text: string): Problem => ({
+const problemOf = ({ name, error }: ConsumerInfo, code: ProblemCode, text: string): Finding => ({
   code,
   name,
+  brief: text,
   message: error === undefined ? text : `${text} Its last error: ${error}`,
 })
 

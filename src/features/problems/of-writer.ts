@@ -1,11 +1,14 @@
-// Collects the problems that a store's writer can detect: damage, its disk, journal and bucket, and failing tasks.
+// Collects the problems that a store's writer can detect: damage, and its disk, journal and bucket.
 
 import { messageOf } from '../../base/describe.js'
-import { fromNative } from '../../base/errors.js'
+import { fromNative, hasCode } from '../../base/errors.js'
 import { readBucketRecord, restoredFrom } from '../../log/bucket-record.js'
 import type { WriterReport } from '../../log/calls.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
-import type { Problem } from '../../types/index.js'
+import { readEvents } from '../../log/read/by-position.js'
+import { verify } from '../../log/read/verify.js'
+import type { Call } from '../../log/writer.js'
+import type { Damage, Problem } from '../../types/index.js'
 import { readBinding } from '../encryption/binding-record.js'
 import { exposedFilesOf } from './of-files.js'
 
@@ -41,9 +44,11 @@ export async function writerReport(
     ...journalProblemOf(context),
     ...ofJournal,
     ...ofBucket,
-    ...failingTasksOf(context),
   ]
-  return { problems, isReadOnly, isBoundToVault: binding !== undefined }
+  // What the writer's last check has found in the store is older than this report.
+  const own = context.session.health.conditions
+  const conditions = own.known().filter((one) => one.scope !== 'store' || one.source !== own.source)
+  return { problems, conditions, isReadOnly, isBoundToVault: binding !== undefined }
 }
 
 export function damageOf({ info: { damage } }: StoreContext): Problem[] {
@@ -53,14 +58,31 @@ export function damageOf({ info: { damage } }: StoreContext): Problem[] {
 }
 
 export function journalProblemOf({ session: { health } }: StoreContext): Problem[] {
-  return health.problem === undefined ? [] : [{ code: 'JOURNAL_FAILING', message: health.problem }]
+  const message = health.problem ?? health.writeProblem
+  return message === undefined ? [] : [{ code: 'JOURNAL_FAILING', message }]
 }
 
-export const failingTasksOf = ({ session }: StoreContext): Problem[] =>
-  [...session.health.failingTasks].map((task) => ({
-    code: 'TASK_FAILING',
-    message: task.status ?? '',
-  }))
+/** Reads where another process has found damage. An engine that meets it refuses writes from then on. */
+export async function checkDamage(
+  { session, info }: WriterContext,
+  positions: Damage['positions'],
+  { signal }: Call,
+): Promise<void> {
+  if (info.damage.length > 0) return
+  try {
+    if (positions === undefined)
+      await verify(session, {
+        entity: undefined,
+        since: undefined,
+        signal,
+        onProgress: undefined,
+        skipsCold: true,
+      })
+    else await readEvents(session, [...new Set([positions.from, positions.to])], false)
+  } catch (error) {
+    if (!hasCode(error, 'ERR_CORRUPT')) throw error
+  }
+}
 
 async function diskProblemOf({ addon }: WriterContext): Promise<Problem[]> {
   const failing = (why: string): Problem[] => [

@@ -1,10 +1,12 @@
-// Implements `problems()`. It keeps no record of its own, but asks the writer, the consumers' owners and the vault, and
-// adds what only this process knows. A part that does not answer is listed too, so an empty list means that every part
+// Implements `problems()`. It asks the writer, the consumers' owners and the vault, and adds the conditions that any
+// thread, process or node has raised. A part that does not answer is listed too, so an empty list means that every part
 // was checked.
 
+import { type Condition, type Finding, thisProcess } from '../../base/conditions.js'
 import { messageOf } from '../../base/describe.js'
 import { hasCode } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
+import { printable } from '../../base/printable.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import { WRITER_PROBLEMS } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
@@ -12,34 +14,88 @@ import { readHead } from '../../log/read/single-events.js'
 import { uploadStatsOf } from '../../log/stats.js'
 import type { BucketStats, Problem } from '../../types/index.js'
 import { KeyCache } from '../encryption/key-cache.js'
-import { consumerProblems } from './of-consumers.js'
-import { damageOf, failingTasksOf, journalProblemOf, unknown } from './of-writer.js'
+import { consumerProblems, type Searches } from './of-consumers.js'
+import { damageOf, journalProblemOf, unknown } from './of-writer.js'
 
 /** Asks another thread for the vault's problems, if this context has no vault. */
 type AskVault = () => Promise<Problem[]>
 
+/** The problems of the store as a whole, and what the writer has added to them. */
+interface OfStore {
+  readonly problems: readonly Finding[]
+  readonly conditions?: readonly Condition[]
+  readonly isBoundToVault?: boolean | undefined
+}
+
 export async function listProblems(context: StoreContext, askVault?: AskVault): Promise<Problem[]> {
   const { session } = context
   session.refuseIfClosed()
-  const gate = session.keys instanceof KeyCache ? session.keys.gate : undefined
-  const ofVault = gate ? vaultProblems(gate.store, () => gate.verify()) : askVault?.()
-  const [shared, vault = []] = await Promise.all([
-    context.isLimited ? connectionProblems(context) : storeProblems(context, ofVault !== undefined),
-    ofVault && orUnknown('vault', 2 * TIMEOUTS.problems, ofVault),
+  const [{ problems, conditions = [], isBoundToVault }, ofProcess] = await Promise.all([
+    context.isLimited ? connectionProblems(context) : storeProblems(context),
+    processProblems(context, askVault),
   ])
   session.refuseIfClosed()
-  // In a server, a limited token's context shares the tasks of the whole store, which that token must not see.
-  const own =
-    context.limits === undefined
-      ? [
-          ...failingTasksOf(context),
-          ...overdueChecksOf(context),
-          ...context.stoppedProjections.list(),
-        ]
-      : []
-  // Duplicates are removed, because an embedded store is its own writer, and so lists its failing tasks twice.
-  const all = [...shared, ...vault, ...own]
+  const lacksVault = isBoundToVault && askVault === undefined && !(session.keys instanceof KeyCache)
+  const found = [...problems, ...(lacksVault ? [NO_VAULT] : []), ...ofProcess]
+  // In a server, a limited token's context shares the conditions of the whole store, which that token must not see.
+  const raised = context.limits === undefined ? raisedBeside(found, context, conditions) : []
+  const all = [...found, ...raised].map(({ code, name, message }) => ({
+    code,
+    ...(name !== undefined && { name }),
+    message: printable(message),
+  }))
   return [...new Map(all.map((one) => [`${one.code} ${one.name} ${one.message}`, one])).values()]
+}
+
+/** Returns the conditions that add something to what has just been found. */
+function raisedBeside(
+  found: readonly Problem[],
+  { session }: StoreContext,
+  ofWriter: readonly Condition[],
+): Condition[] {
+  const own = session.health.conditions
+  const kinds = new Set(found.map(({ code, name }) => `${code} ${name}`))
+  return [
+    ...own.list().filter(({ source, scope }) => scope === undefined || source !== own.source),
+    // The writer's copy of this store's conditions may be outdated.
+    ...ofWriter.filter(({ source }) => source !== own.source),
+  ].filter(
+    ({ code, name, scope }) =>
+      code !== 'WRITER_UNREACHABLE' && (scope === undefined || !kinds.has(`${code} ${name}`)),
+  )
+}
+
+/** Finds what only this process can see, and passes it on to the others. */
+export async function processProblems(
+  context: StoreContext,
+  askVault?: AskVault,
+): Promise<Problem[]> {
+  const { keys, health } = context.session
+  const gate = keys instanceof KeyCache ? keys.gate : undefined
+  const ofVault = gate ? vaultProblems(gate.store, () => verifyKeys(gate)) : askVault?.()
+  const vault = ofVault ? await orUnknown('vault', 2 * TIMEOUTS.problems, ofVault) : []
+  if (context.limits !== undefined) return vault
+  const own = [
+    ...overdueChecksOf(context),
+    ...(context.writer.isOverRpc && !context.isLimited
+      ? bucketProblemOf(health.bucketProblem)
+      : []),
+  ]
+  if (health.checks?.isStopped === false)
+    health.conditions.noteFindings(
+      'process',
+      gate ? [...vault, ...own] : own,
+      TIMEOUTS.problemCheck,
+    )
+  return [...vault, ...own]
+}
+
+async function verifyKeys(gate: KeyCache['gate']): Promise<void> {
+  await gate.verify()
+  await gate.checkMasterKeys().catch((error: unknown) => {
+    if (!hasCode(error, 'ERR_KEY')) throw error
+    throw new Error(`The ${thisProcess()} lacks the current master key. ${messageOf(error)}`)
+  })
 }
 
 function overdueChecksOf({ queue: { declarations } }: StoreContext): Problem[] {
@@ -72,30 +128,39 @@ export async function vaultProblems(
 }
 
 /** Returns the problems of the store as a whole, which are the same in every process that uses it. */
-async function storeProblems(context: StoreContext, hasVault: boolean): Promise<Problem[]> {
+export async function storeProblems(context: StoreContext, searches?: Searches): Promise<OfStore> {
   const answer = await askWriter((signal) =>
     context.writer.call(WRITER_PROBLEMS, undefined, { signal }),
   )
-  if ('code' in answer) return [answer, ...damageOf(context)]
-  const { problems, isReadOnly, isBoundToVault, bucket } = answer
-  return [
-    // A process that shares the directory reads the files itself, and may have found damage before the writer.
-    ...(problems.some(({ code }) => code === 'DAMAGED') ? [] : damageOf(context)),
-    ...problems,
-    ...bucketProblemOf(
-      uploadStatsOf(context, bucket)?.problem ?? context.session.health.bucketProblem,
-    ),
-    ...(isBoundToVault && !hasVault ? [NO_VAULT] : []),
-    ...(await orUnknown('consumers', 2 * TIMEOUTS.problems, consumerProblems(context, isReadOnly))),
-  ]
+  if ('code' in answer) return { problems: [answer, ...damageOf(context)] }
+  const { problems, isReadOnly, bucket } = answer
+  const ofConsumers = consumerProblems(context, isReadOnly, searches)
+  return {
+    ...answer,
+    problems: [
+      ...(problems.some(({ code }) => code === 'DAMAGED') ? [] : unconfirmedDamageOf(context)),
+      ...problems,
+      ...bucketProblemOf(
+        uploadStatsOf(context, bucket)?.problem ?? context.session.health.bucketProblem,
+      ),
+      ...(await orUnknown('consumers', 2 * TIMEOUTS.problems, ofConsumers)),
+    ],
+  }
+}
+
+/** A process that shares the directory reads the files itself, and remembers damage that the writer does not find. */
+function unconfirmedDamageOf({ info: { damage } }: StoreContext): Problem[] {
+  if (damage.length === 0) return []
+  const message = `The ${thisProcess()} has found damage: ${damage[0]?.reason}. The writer has not, and accepts writes. Run 'tetralog verify', and restart that process if the store is intact.`
+  return [{ code: 'DAMAGED', message }]
 }
 
 /**
  * Checks only the connection and the journal, because a limited token must learn nothing about the rest of the store.
  */
-async function connectionProblems(context: StoreContext): Promise<Problem[]> {
+async function connectionProblems(context: StoreContext): Promise<OfStore> {
   const answer = await askWriter(async () => ({ head: await readHead(context.session) }))
-  return 'code' in answer ? [answer] : journalProblemOf(context)
+  return { problems: 'code' in answer ? [answer] : journalProblemOf(context) }
 }
 
 /** Returns the writer's response, or the problem WRITER_UNREACHABLE if the call fails or times out. */

@@ -48,8 +48,8 @@ function keepTrying({ session }: StoreContext, write: () => Promise<void>): Prom
   const task = new Task({
     keeps: 'nothing',
     backoff: [1000, 30_000],
-    warning: longWait('The store has not recorded that it has schemas, and will try again:'),
-    listedIn: session.health.failingTasks,
+    waiting: longWait('The store has not recorded that it has schemas, and will try again:'),
+    listedIn: session.health.conditions,
   })
   const attempted = new Promise<void>((resolve) => {
     void task.run(async () => {

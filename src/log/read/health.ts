@@ -1,9 +1,10 @@
-// Tracks what keeps an open store from working properly: a lost journal or server, an unavailable bucket, and failing
-// background tasks.
+// Tracks what keeps an open store from working properly: a lost journal or server, an unavailable bucket, and the
+// conditions that its components have raised.
 
+import { Conditions } from '../../base/conditions.js'
 import { messageOf } from '../../base/describe.js'
-import { bucketReason } from '../../base/errors.js'
-import { longWait, Task, type TaskStatus } from '../../base/loop/task.js'
+import { bucketReason, fromNative } from '../../base/errors.js'
+import type { Task } from '../../base/loop/task.js'
 import type { BucketStats } from '../../types/index.js'
 
 const OUTAGE_MESSAGE =
@@ -16,13 +17,16 @@ const OUTAGE_MESSAGE =
 export class Health {
   /** The id of the node that serves the reads, if the store is replicated. */
   node: string | undefined
-  /** The failing background tasks that `problems()` lists, because no consumer's status or statistic reports them. */
-  readonly failingTasks = new Set<TaskStatus>()
+  readonly conditions = new Conditions()
+  /** The periodic check for problems, which lives as long as this object. */
+  checks: Task | undefined
+  /** Why a node's last write to its journal failed. It may still be able to read there. */
+  writeProblem: string | undefined
   #problem: string | undefined
   readonly #listeners = new Set<() => void>()
-  /** The followers that are waiting for the bucket. They share one task, so that an outage causes one warning. */
+  /** The followers that are waiting for the bucket. */
   readonly #stalled = new Set<object>()
-  #outage: Task | undefined
+  #outage: unknown
 
   /** Why the store's reads may be stale, or undefined if it is receiving events. */
   get problem(): string | undefined {
@@ -37,22 +41,23 @@ export class Health {
 
   /** Why followers are waiting for cold events. */
   get bucketProblem(): BucketStats['problem'] {
-    const error = this.#outage?.problem?.error
+    const error = this.#outage
     const reason = bucketReason(error)
     return reason && { reason, message: `${OUTAGE_MESSAGE} ${messageOf(error)}` }
   }
 
   stall(follower: object, error: unknown): void {
     this.#stalled.add(follower)
-    this.#outage ??= new Task({
-      backoff: [0, 0],
-      warning: longWait(OUTAGE_MESSAGE, 'TETRALOG_BUCKET'),
-    })
-    this.#outage.failed(error)
+    this.#outage = fromNative(error)
   }
 
   resume(follower: object): void {
     if (this.#stalled.delete(follower) && this.#stalled.size === 0) this.#outage = undefined
+  }
+
+  close(): void {
+    this.checks?.stop()
+    this.conditions.close()
   }
 
   /** Calls back on each change of `problem`, until the returned function is called. */

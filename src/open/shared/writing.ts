@@ -1,6 +1,7 @@
 // What the writer's thread does once it holds the lock of a shared directory.
 
 import { systemTime } from '../../base/loop/time.js'
+import { startChecks } from '../../features/problems/checks.js'
 import { closeStore } from '../../log/close.js'
 import { attach, type NativeStore } from '../../native/binding.js'
 import { beginBackup } from '../bucket/backup.js'
@@ -37,6 +38,7 @@ export async function writeForAll(
   context.bucket?.setCloseTimeout(HANDOVER_MS)
   if (options.node !== undefined) await becomeNode(context, options.node, progressOptions)
   await context.declaration.recover()
+  startChecks(context)
   let resign = (): void => {}
   const resigned = new Promise<true>((resolve) => {
     resign = () => resolve(true)

@@ -4,6 +4,7 @@
 //! for success. The operating system reports such a failure only once, so syncs never overlap.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -53,6 +54,11 @@ impl SyncTracker {
     /// The synced end of the log.
     pub(crate) fn synced(&self) -> LogPoint {
         self.synced.lock().clone()
+    }
+
+    /// Whether a sync is under way that does not end within `timeout`.
+    pub(crate) fn is_stalled(&self, timeout: Duration) -> bool {
+        self.syncing.try_lock_for(timeout).is_none()
     }
 
     /// Syncs everything that is written.

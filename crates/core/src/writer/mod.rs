@@ -356,8 +356,12 @@ impl Writer {
     }
 
     /// Fails with the error that keeps appends from being written, if there is one. It fails with
-    /// [`Error::WouldWait`] if the writer stays busy for longer than `timeout`.
+    /// [`Error::WouldWait`] if a write or a sync takes longer than `timeout`.
     pub(crate) fn probe(&self, timeout: Duration) -> Result<()> {
+        // A sync runs without the sequencer's lock.
+        if self.durable.is_stalled(timeout) {
+            return Err(Error::WouldWait);
+        }
         let mut sequencer = self.sequencer.try_lock_for(timeout).ok_or(Error::WouldWait)?;
         sequencer.probe()
     }

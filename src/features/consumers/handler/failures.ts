@@ -17,7 +17,7 @@ import { HOW_TO_READ } from '../encrypted-errors.js'
 import type { HandlerJob } from '../job.js'
 import type { CheckedConsumerOptions } from '../options.js'
 import type { Deferral, FailureAction } from '../run/retries.js'
-import { passingErrorIn, waitFor, warnOfWait } from '../store-waits.js'
+import { passingErrorIn, waitFor } from '../store-waits.js'
 
 export const PARKED = 'The event is parked until you call consumers.retry() or skip().'
 
@@ -75,10 +75,7 @@ export class FailureReports {
     const error = isRetryLater(failure.error)
       ? undefined
       : passingErrorIn(failure.error, this.#session)
-    if (error === undefined) return
-    const { onRetry } = this.#options
-    if (onRetry === undefined) warnOfWait(this.#name, error)
-    notify(onRetry, failure)
+    if (error !== undefined) notify(this.#options.onRetry, failure)
   }
 
   /** Calls the listeners for the outcome. Without a listener, the first failure and the first parking raise a warning instead. */

@@ -55,7 +55,7 @@ export class HandlerRunner implements DeliveryStrategy {
     const { info, writer, path } = job.context
     this.#slowEvents = info.isNode || (writer.isOverRpc && path === undefined) ? [] : undefined
     if (crashes.isSearching) consumer.alarms.after(crashes.searchMs, () => this.#endSearch())
-    this.handlers = new RunningHandlers(job.name)
+    this.handlers = new RunningHandlers(job.name, job.context.session.health.conditions)
     this.#failures = new FailureReports(job)
   }
 

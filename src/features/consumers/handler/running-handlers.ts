@@ -1,55 +1,64 @@
-// Tracks the asynchronous handlers that are still running, so that closing can wait for them or abort them.
+// Tracks the asynchronous handlers that are still running, so that closing can wait for them or abort them, and so that
+// one which hangs is listed as a problem.
 
+import { type Conditions, thisProcess } from '../../../base/conditions.js'
 import { FOREVER_MS } from '../../../base/loop/alive.js'
 import { within } from '../../../base/loop/time.js'
 import { clearTimeout, setTimeout } from '../../../base/platform.js'
-import { warn } from '../../../base/warnings.js'
+import { TIMEOUTS } from '../../../base/timeouts.js'
 import type { EventDelivery } from './delivery.js'
 
-/** A handler that outlasts a whole period of this length probably hangs. */
-const HUNG_MS = 15 * 60_000
+/** A handler's age is counted in ticks, which is cheaper than reading the clock for each event. */
+const TICKS_UNTIL_HUNG = 12
 
 export class RunningHandlers {
   readonly #consumer: string
-  readonly #running = new Set<EventDelivery>()
+  readonly #conditions: Conditions
+  /** The handlers, oldest first, each with the tick at which it began. */
+  readonly #running = new Map<EventDelivery, number>()
   #idle: Promise<void> | undefined
   #onIdle: (() => void) | undefined
-  readonly #hungMs: number
-  /** The handler that was the oldest when the watchdog was set, until it ends. */
-  #watched: EventDelivery | undefined
-  /** Stays set after the warning, so that it appears once. */
+  #tick = 0
   #watchdog: NodeJS.Timeout | undefined
+  /** The handler that is listed as hanging. */
+  #hung: EventDelivery | undefined
 
-  constructor(consumer: string, hungMs = HUNG_MS) {
-    this.#hungMs = hungMs
+  constructor(consumer: string, conditions: Conditions) {
     this.#consumer = consumer
+    this.#conditions = conditions
   }
 
   add(delivery: EventDelivery): void {
-    this.#running.add(delivery)
-    if (this.#watchdog === undefined) this.#watchOldest()
+    this.#running.set(delivery, this.#tick)
+    if (this.#watchdog === undefined) this.#watch()
   }
 
   /** Uses real time, because a test's manual clock may skip days while a handler runs. */
-  #watchOldest(): void {
-    const [oldest] = this.#running
-    this.#watched = oldest
-    this.#watchdog = oldest && setTimeout(() => this.#checkWatched(), this.#hungMs).unref()
+  #watch(): void {
+    this.#watchdog = setTimeout(() => {
+      this.#tick++
+      this.#watchdog = undefined
+      this.#checkOldest()
+      if (this.#running.size > 0) this.#watch()
+    }, TIMEOUTS.hungHandler / TICKS_UNTIL_HUNG).unref()
   }
 
-  #checkWatched(): void {
-    if (this.#watched === undefined) this.#watchOldest()
+  #checkOldest(): void {
+    const [[oldest, since] = [undefined, this.#tick]] = this.#running
+    this.#hung = this.#tick - since > TICKS_UNTIL_HUNG ? oldest : undefined
+    if (this.#hung === undefined) this.#conditions.end(this)
     else
-      warn(
-        'TETRALOG_LONG_WAIT',
-        `The handler of the consumer '${this.#consumer}' has been running for over ${this.#hungMs / 60_000} minutes for the event at position ${this.#watched.position}, and holds up the later events of its key. If it hangs, restart the consumer, and set timeouts on the calls that it makes.`,
-      )
+      this.#conditions.raise(this, {
+        code: 'CONSUMER_FAILING',
+        name: this.#consumer,
+        message: `The handler of the consumer '${this.#consumer}' has been running for over ${TIMEOUTS.hungHandler / 1000} seconds for the event at position ${this.#hung.position}, in the ${thisProcess()}, and holds up the later events of its key. If it hangs, restart the consumer, and set timeouts on the calls that it makes.`,
+      })
   }
 
   /** Call this when a handler ends. Returns false if `drain()` had already stopped waiting for it. */
   end(delivery: EventDelivery): boolean {
     const wasRunning = this.#running.delete(delivery)
-    if (delivery === this.#watched) this.#watched = undefined
+    if (delivery === this.#hung) this.#checkOldest()
     if (this.#running.size === 0) this.#onIdle?.()
     return wasRunning
   }
@@ -67,8 +76,9 @@ export class RunningHandlers {
       })
       await within(Math.min(limitMs, FOREVER_MS), this.#idle, undefined)
     }
-    const left = [...this.#running]
+    const left = [...this.#running.keys()]
     this.#running.clear()
+    this.#checkOldest()
     this.#onIdle?.()
     clearTimeout(this.#watchdog)
     for (const delivery of left) delivery.abort(reason)

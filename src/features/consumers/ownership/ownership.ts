@@ -103,8 +103,8 @@ export class Ownership<R extends Run> {
   constructor(role: Role<R>) {
     const { name } = role
     this.#role = role
-    const warning = longWait(`The consumer '${name}' cannot run, and keeps trying.`)
-    this.#task = new Task({ backoff: [20, 1000], warning })
+    const waiting = longWait(`The consumer '${name}' cannot run, and keeps trying.`)
+    this.#task = new Task({ backoff: [20, 1000], waiting })
     this.ended = new Promise((resolve) => {
       this.#finish = resolve
     })

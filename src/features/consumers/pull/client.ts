@@ -19,7 +19,7 @@ import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js
 import { withRenames } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
-import { waitFor, warnOfWait } from '../store-waits.js'
+import { waitFor } from '../store-waits.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
   CREATE_CONSUMER,
@@ -168,7 +168,6 @@ async function deferIncomplete(
       requiredFields.admit(event)
     } catch (thrown) {
       const [error, [position, , leaseId]] = [thrown as TetralogError, grant]
-      warnOfWait(name, error)
       events.delete(grant)
       entries.push({ position, leaseId, action: 'defer', ...waitFor(error, position) })
     }

@@ -89,7 +89,11 @@ export class HeldLeases {
     this.#holder = holder
     this.#onStatus = onStatus
     const text = `A worker of the consumer '${holder.name}' cannot report its results, and keeps trying.`
-    this.#task = new Task({ backoff: [RETRY_MS, RETRY_MS], warning: longWait(text) })
+    this.#task = new Task({
+      backoff: [RETRY_MS, RETRY_MS],
+      waiting: longWait(text),
+      listedIn: context.session.health.conditions,
+    })
   }
 
   get size(): number {

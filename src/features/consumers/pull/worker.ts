@@ -102,13 +102,13 @@ export class Worker implements Consumer {
       host,
       pid,
     }
-    const warning = longWait(`A worker of the consumer '${name}' gets no events, and keeps trying.`)
+    const waiting = longWait(`A worker of the consumer '${name}' gets no events, and keeps trying.`)
     this.#task = new Task({
       backoff: [RETRY_MS, RETRY_MS],
-      warning,
-      listedIn: context.session.health.failingTasks,
+      waiting,
+      listedIn: context.session.health.conditions,
     })
-    this.#handlers = new RunningHandlers(name)
+    this.#handlers = new RunningHandlers(name, context.session.health.conditions)
     this.#failures = new FailureReports(job)
     this.#leases = new HeldLeases(context, { name, worker: this.#identity }, (status) => {
       this.#status = status

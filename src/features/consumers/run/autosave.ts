@@ -17,7 +17,7 @@ export class Autosave {
   constructor(consumer: RunParts) {
     this.#consumer = consumer
     const text = `The consumer '${consumer.state.name}' cannot save its progress, and keeps trying.`
-    this.#task = new Task({ backoff: [0, 0], warning: longWait(text) })
+    this.#task = new Task({ backoff: [0, 0], waiting: longWait(text) })
   }
 
   get problem(): string | undefined {

@@ -1,0 +1,192 @@
+// Keeps what is wrong with a store, and writes each entry to the log once. A component raises a condition, and ends it
+// when its own cause has ended. docs/internals/problems.md explains how conditions reach other processes and nodes.
+
+import type { Problem } from '../types/index.js'
+import {
+  clearTimeout,
+  hostname,
+  now,
+  pid,
+  queueMicrotask,
+  randomUUID,
+  setTimeout,
+} from './platform.js'
+import { printable } from './printable.js'
+import { warn } from './warnings.js'
+
+export interface Finding extends Problem {
+  /** The message without what it quotes of the program's errors, for places that a deletion does not reach. */
+  readonly brief?: string | undefined
+}
+
+/** What a periodic check covers: the store as a whole, or what only this process can see. */
+export type CheckScope = 'store' | 'process'
+
+/** A problem as it travels between threads, processes and nodes. */
+export interface Condition extends Finding {
+  /** Identifies it while its message changes. Checks that find the same problem give it the same id. */
+  readonly id: string
+  /** The `Conditions` that has raised it. */
+  readonly source: string
+  /** The process of that source, which has logged it already. */
+  readonly process: string
+  /** Whether it has lasted long enough for the log. */
+  readonly isDue: boolean
+  /** Set if a periodic check has found it. */
+  readonly scope?: CheckScope | undefined
+}
+
+interface Entry {
+  condition: Condition
+  readonly since: number
+  timer?: NodeJS.Timeout | undefined
+}
+
+/** The limit for each kind, so that a program which fails for every request cannot fill the memory. */
+export const MAX_CONDITIONS = 100
+
+/** The warnings of a store's own threads reach the program, whose store logs the problems of other processes itself. */
+export const thread = { isOfStore: false }
+
+export const thisProcess = (): string => `process ${pid} on ${hostname()}`
+
+export class Conditions {
+  #source: string | undefined
+  #count = 0
+  readonly #entries = new Map<unknown, Entry>()
+  readonly #included = new Set<Pick<Conditions, 'list'>>()
+  #heard: readonly Condition[] = []
+  #logged = new Map<string, Condition>()
+  readonly #listeners = new Set<() => void>()
+  #isNotifying = false
+  #isClosed = false
+
+  get source(): string {
+    this.#source ??= randomUUID()
+    return this.#source
+  }
+
+  /** Lists a problem at once, and logs it when it has lasted `afterMs`. Raising a key again replaces its message. */
+  raise(key: unknown, problem: Finding, afterMs = 0): void {
+    if (!this.has(key) && this.#countOf(problem.code) >= MAX_CONDITIONS) return
+    const before = this.#entries.get(key)?.condition
+    const id = before?.id ?? `${this.source}/${++this.#count}`
+    const entry = this.#set(key, problem, id, afterMs)
+    if (entry.condition.isDue) clearTimeout(entry.timer)
+    else entry.timer ??= setTimeout(() => this.raise(key, entry.condition), afterMs).unref()
+    if (!isSame(before, entry.condition)) this.#changed()
+  }
+
+  end(key: unknown): void {
+    const entry = this.#entries.get(key)
+    if (entry === undefined) return
+    clearTimeout(entry.timer)
+    this.#entries.delete(key)
+    this.#changed()
+  }
+
+  has(key: unknown): boolean {
+    return this.#entries.has(key)
+  }
+
+  /** Replaces what a check found before. A problem is logged by the first check that finds it `afterMs` later. */
+  noteFindings(scope: CheckScope, found: readonly Finding[], afterMs: number): void {
+    const ids = new Set<unknown>()
+    let hasChanged = false
+    for (const problem of found) {
+      let id = `${scope} ${problem.code} ${problem.name ?? ''} `
+      while (ids.has(id)) id += '+'
+      ids.add(id)
+      const before = this.#entries.get(id)?.condition
+      if (!isSame(before, this.#set(id, problem, id, afterMs, scope).condition)) hasChanged = true
+    }
+    for (const [key, { condition }] of this.#entries)
+      if (condition.scope === scope && !ids.has(key)) hasChanged = this.#entries.delete(key)
+    if (hasChanged) this.#changed()
+  }
+
+  /** Lists the conditions of another part too, until the returned function is called. */
+  include(other: Pick<Conditions, 'list' | 'watch'>): () => void {
+    const unwatch = other.watch(() => this.#changed())
+    this.#included.add(other)
+    this.#changed()
+    return () => {
+      unwatch()
+      this.#included.delete(other)
+      this.#changed()
+    }
+  }
+
+  /** Replaces the conditions that have come from the writer, or from other nodes. They are not passed back. */
+  hear(conditions: readonly Condition[]): void {
+    if (conditions.length === 0 && this.#heard.length === 0) return
+    this.#heard = conditions.filter(({ source }) => source !== this.#source)
+    this.#changed()
+  }
+
+  /** The conditions that were raised here, or in an included part. */
+  list(): Condition[] {
+    const own = [...this.#entries.values()].map(({ condition }) => condition)
+    return [...own, ...[...this.#included].flatMap((other) => other.list())]
+  }
+
+  /** Like `list()`, with those that were heard of. */
+  known(): Condition[] {
+    return [...this.list(), ...this.#heard]
+  }
+
+  /** Calls back soon after changes, until the returned function is called. */
+  watch(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  /** From now on no end is logged, because closing a store ends its conditions without resolving them. */
+  close(): void {
+    this.#isClosed = true
+    for (const { timer } of this.#entries.values()) clearTimeout(timer)
+  }
+
+  #countOf(code: string): number {
+    return [...this.#entries.values()].filter(({ condition }) => condition.code === code).length
+  }
+
+  #set(key: unknown, problem: Finding, id: string, afterMs: number, scope?: CheckScope): Entry {
+    const { code, name, message, brief } = problem
+    const earlier = this.#entries.get(key)
+    const since = earlier?.since ?? now()
+    const isDue = earlier?.condition.isDue === true || now() - since >= afterMs
+    const origin = { id, source: this.source, process: thisProcess(), isDue, scope }
+    const condition = { code, ...(name !== undefined && { name }), message, brief, ...origin }
+    const entry = Object.assign(earlier ?? { since }, { condition })
+    this.#entries.set(key, entry)
+    return entry
+  }
+
+  #changed(): void {
+    this.#log()
+    if (this.#isNotifying) return
+    this.#isNotifying = true
+    queueMicrotask(() => {
+      this.#isNotifying = false
+      for (const listener of this.#listeners) listener()
+    })
+  }
+
+  #log(): void {
+    const [before, process] = [this.#logged, thisProcess()]
+    const due = this.known().filter(({ isDue }) => isDue)
+    const ofProcess = new Set(due.filter((one) => one.process === process).map(({ id }) => id))
+    const isForHere = ({ source, id }: Condition): boolean =>
+      source === this.#source || !(ofProcess.has(id) || thread.isOfStore)
+    this.#logged = new Map(due.filter(isForHere).map((one) => [one.id, one]))
+    for (const [id, { code, message }] of this.#logged)
+      if (!before.has(id)) warn('TETRALOG_PROBLEM', `${code}: ${printable(message)}`)
+    for (const [id, { code, message, brief = message }] of before)
+      if (!this.#logged.has(id) && !this.#isClosed)
+        warn('TETRALOG_PROBLEM_ENDED', `${code} has ended. It was: ${printable(brief)}`)
+  }
+}
+
+const isSame = (one: Condition | undefined, other: Condition): boolean =>
+  one?.code === other.code && one.message === other.message && one.isDue === other.isDue

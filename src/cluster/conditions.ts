@@ -1,0 +1,83 @@
+// Shares a node's problems with the other nodes, as part of its report.
+
+import { type Condition, type Conditions, MAX_CONDITIONS } from '../base/conditions.js'
+import { stringifyJson } from '../base/platform.js'
+import type { Problem, ProblemCode } from '../types/index.js'
+import type { Members, Report } from './members.js'
+import type { Replica } from './replica.js'
+
+/** What every node finds in its own copy of the store, and what has ended by the time that a report can be written. */
+const NOT_REPORTED: readonly ProblemCode[] = [
+  'CONSUMER_STOPPED',
+  'DEAD_LETTERS',
+  'JOURNAL_FAILING',
+  'JOURNAL_NEEDS_BACKUP',
+  'PROJECTION_OUTDATED',
+  'PROJECTION_STOPPED',
+  'RETENTION_HELD',
+  'UNKNOWN',
+]
+
+type View = Pick<Replica, 'currentAt' | 'appliedIndex'>
+
+export class NodeConditions {
+  readonly #members: Members
+  readonly #conditions: Conditions
+  #reported: string | undefined
+
+  constructor(members: Members, conditions: Conditions) {
+    this.#members = members
+    this.#conditions = conditions
+  }
+
+  /** A dead node's report stays in the store, so it quotes no error of the program, which may have deleted data. */
+  #own(): Condition[] | undefined {
+    const own = this.#conditions
+      .list()
+      .filter(({ code, scope }) => scope !== 'store' || !NOT_REPORTED.includes(code))
+      .slice(0, MAX_CONDITIONS)
+      .map(({ brief, ...one }) => ({ ...one, message: brief ?? one.message }))
+    return own.length > 0 ? own : undefined
+  }
+
+  /** Whether the node's problems differ from those in its last report. */
+  get hasNews(): boolean {
+    return stringifyJson(this.#own()) !== this.#reported
+  }
+
+  async report(write: (conditions: Condition[] | undefined) => Promise<void>): Promise<void> {
+    const own = this.#own()
+    await write(own)
+    this.#reported = stringifyJson(own)
+  }
+
+  /** Takes over the problems of the nodes that are still reporting. One without a name is about that node itself. */
+  hearOthers(view: View): void {
+    const heard = this.#others(view, false).flatMap(([node, { host, conditions = [] }]) =>
+      conditions.map((one) => {
+        if (one.name !== undefined) return one
+        const message = `On the node ${node} (${host}): ${one.message}`
+        return { ...one, id: `${node} ${one.id}`, message, scope: undefined }
+      }),
+    )
+    this.#conditions.hear(heard)
+  }
+
+  ofSilentNodes(view: View): Problem[] {
+    return this.#others(view, true).map(([node, { host, at }]) => ({
+      code: 'UNKNOWN',
+      name: `node ${node}`,
+      message: `The node ${node} (${host}) has not reported since ${new Date(at).toISOString()}, so its problems are unknown. Check that it runs and reaches the journal. If it is gone for good, remove it with removeNode().`,
+    }))
+  }
+
+  #others({ currentAt, appliedIndex }: View, areSilent: boolean): [string, Report][] {
+    return [...this.#members.reports].filter(
+      ([node, { isClosed, journal }]) =>
+        node !== this.#members.id &&
+        !isClosed &&
+        journal === appliedIndex.journal &&
+        this.#members.isSilent(node, currentAt) === areSilent,
+    )
+  }
+}
