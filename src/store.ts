@@ -964,9 +964,10 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
   }
 
   /**
-   * Lists what is wrong with the store now: its files, writer, bucket, journal, vault, consumers and projections. The
-   * list is empty when all is well. A part that this process cannot check is listed with the code `UNKNOWN`, and a
-   * writer that does not answer within five seconds as `WRITER_UNREACHABLE`. Lag is not judged.
+   * Lists what is wrong with the store now: its files, writer, bucket, journal, vault, consumers and projections, in
+   * whichever process or node. The list is empty when all is well. A part that this process cannot check is
+   * listed with the code `UNKNOWN`, and a writer that does not answer within five seconds as `WRITER_UNREACHABLE`.
+   * Lag is not judged.
    *
    * A limited token learns only of its own connection, vault and projections.
    *

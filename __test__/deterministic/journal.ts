@@ -8,6 +8,8 @@ import { delayOf } from './seams/network.js'
 export class SimulatedJournal {
   /** The share of requests, and of replies, that are lost. */
   losses = 0
+  /** While this is set, every put fails, and reads succeed. */
+  isReadOnly = false
   /** Called for each stored entry, before its sender hears of that. */
   onEntry: ((sender: Process, entry: Buffer) => void) | undefined
   readonly #items: { n: number; item: Uint8Array }[] = []
@@ -47,6 +49,8 @@ export class SimulatedJournal {
     return {
       label: 'the simulated journal',
       put: (n, item, hash) => {
+        if (this.isReadOnly)
+          return call('put', () => {}).then(() => Promise.reject(new Error('It is read-only.')))
         const own = Uint8Array.from(item)
         return call('put', () => {
           const isStored = this.#put(n, own, hash)

@@ -10,6 +10,7 @@ import { contention } from './workloads/contention.js'
 import { declarations } from './workloads/declarations.js'
 import { encryption } from './workloads/encryption.js'
 import { operator } from './workloads/operator.js'
+import { problems } from './workloads/problems.js'
 import { resets } from './workloads/resets.js'
 import { schemas } from './workloads/schemas.js'
 import { tables } from './workloads/tables.js'
@@ -26,6 +27,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   declarations,
   tables,
   schemas,
+  problems,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

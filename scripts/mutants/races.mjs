@@ -295,4 +295,34 @@ export const races = [
     mode: 'connected',
     edits: [[DECISION_APPEND, 'isGuess ? stamp.correction : UNSET', 'UNSET']],
   },
+  {
+    name: 'problem-stays-in-its-process',
+    workload: 'problems',
+    mode: 'connected',
+    edits: [['rpc/conditions.ts', 'rpc.sendConditions(list)', 'list']],
+  },
+  {
+    name: 'problem-stays-on-its-node',
+    workload: 'problems',
+    mode: 'nodes',
+    edits: [['cluster/conditions.ts', 'own.length > 0 ? own : undefined', 'undefined']],
+  },
+  {
+    name: 'silent-node-counts-as-healthy',
+    workload: 'problems',
+    mode: 'nodes',
+    edits: [['cluster/cluster.ts', 'isCurrent ? this', 'false ? this']],
+  },
+  {
+    name: 'read-clears-a-failed-write',
+    workload: 'problems',
+    mode: 'nodes',
+    edits: [['cluster/proposer.ts', 'this.failure = error', '']],
+  },
+  {
+    name: 'hung-handler-is-not-listed',
+    workload: 'problems',
+    mode: 'embedded',
+    edits: [['features/consumers/handler/running-handlers.ts', 'this.#tick++', '']],
+  },
 ]

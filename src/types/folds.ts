@@ -412,8 +412,8 @@ export type WritableState<S> = unknown extends S
 
 /**
  * A projection (read model): a state in this process's memory that is updated as events arrive. If `apply` throws, the
- * projection stops, and `state` and `upTo()` throw that error. If nobody waits for `upTo()` or `stopped`, it also warns
- * with `TETRALOG_PROJECTION_STOPPED`.
+ * projection stops, and `state` and `upTo()` throw that error. `problems()` lists it as `PROJECTION_STOPPED`
+ * until it is closed or started again.
  */
 export interface Projection<S> extends AsyncDisposable {
   /** A read-only view of the current state, which may lag behind the log. */

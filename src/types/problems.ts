@@ -4,17 +4,17 @@
  * The kinds of {@link Problem}. Later releases may add others.
  *
  * - `DAMAGED`: a read has found damage, so the store refuses writes.
- * - `WRITER_FAILING`: nothing can be written, for example because the disk is full or a sync has failed.
+ * - `WRITER_FAILING`: nothing can be written, for example because the disk is full, or a sync has failed or does not end.
  * - `WRITER_UNREACHABLE`: the server, or the process that writes the shared directory, does not answer.
  * - `FILES_EXPOSED`: every user of the machine can read the store's files.
  * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
  * - `BUCKET_UNUSED`: the store has a continuous backup, or was restored from one, but its writer has no bucket.
- * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale.
+ * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale, or cannot write to it.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
- * - `VAULT_FAILING`: the vault has one of these problems, or is not the store's.
+ * - `VAULT_FAILING`: the vault has one of these problems or is not the store's, or a process lacks its master key.
  * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
- * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, or a failing event
- *   holds up all its others.
+ * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, a handler has been
+ *   running for over a minute, or a failing event holds up all its others.
  * - `CONSUMER_PAUSED`: none of a consumer's events succeed.
  * - `DEAD_LETTERS`: a consumer has given up on some events.
  * - `PROJECTION_STOPPED`: a projection has ended with an error, or events are waiting for a SQL projection that no
@@ -24,7 +24,7 @@
  *   follow.
  * - `RETENTION_HELD`: a retention rule keeps events that are due to expire, because something still needs them.
  * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
- * - `UNKNOWN`: this process cannot check some part of the store.
+ * - `UNKNOWN`: this process cannot check some part of the store, such as a node that no longer reports.
  */
 export type ProblemCode =
   | 'DAMAGED'

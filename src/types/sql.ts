@@ -99,7 +99,7 @@ export interface SqlProjection extends AsyncDisposable {
   replay(entity: string, options?: { readonly partial?: boolean | undefined }): Promise<void>
   /**
    * Resolves when the projection is closed, or rejects with the error that stopped it. Such an error also raises the
-   * warning `TETRALOG_PROJECTION_STOPPED`.
+   * warning `TETRALOG_HANDLER_FAILED`.
    */
   readonly stopped: Promise<void>
   /** Makes the projection keep the process alive until it is closed. This is the default. */

@@ -260,8 +260,8 @@ export interface ConnectOptions<P = never>
    */
   readonly connectTimeoutMs?: number | undefined
   /**
-   * Called whenever `store.connection.state` changes. Without this listener, an outage of 10 seconds raises the warning
-   * `TETRALOG_CONNECTION`.
+   * Called whenever `store.connection.state` changes. An outage of 10 seconds is also logged, as the problem
+   * `WRITER_UNREACHABLE`.
    */
   readonly onConnectionChange?: ((connection: Connection) => void) | undefined
   /** Aborting it cancels the first connection, and the call rejects with `signal.reason`. */

@@ -159,7 +159,7 @@ export class RetentionRules {
     inUse.set(session, this)
     const text = 'Could not read the retention rules, and will try again:'
     const waiting = { text }
-    const backoff = [MINUTE_MS, HOUR_MS] as const
+    const backoff = [RETRY_MS, RETRY_MS] as const
     this.#task = new Task({
       time,
       kind: 'maintenance',

@@ -96,7 +96,7 @@ export class DeclarationRecord {
       'The store has not recorded which facts it has in the clear, so it accepts undeclared ones. It will try again:'
     const task = new Task({
       keeps: 'nothing',
-      backoff: [1000, 600_000],
+      backoff: [1000, 30_000],
       waiting: { text },
       listedIn: session.health.conditions,
     })

@@ -336,7 +336,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     const waiting = longWait(
       `The projection '${this.fold}' cannot record that it is still running.`,
     )
-    const backoff = [DAY_MS / 24, DAY_MS] as const
+    const backoff = [1000, 30_000] as const
     this.#heartbeat = new Task({
       time,
       kind: 'maintenance',
