@@ -12,7 +12,7 @@ function apply(event: RecordedEvent): unknown {
   return { first, last }
 }
 
-const upcast = { writes: { named: ['first', 'last'] }, apply }
+const upcast = { writes: { named: ['name', 'first', 'last'] }, apply }
 const old = { entity: 'user:1', fact: 'named', payload: { name: 'Ada Lovelace' } }
 const today = { first: 'Ada', last: 'Lovelace' }
 
@@ -100,15 +100,23 @@ test('must name what it writes, and not be async', async () => {
   await rejectedArgument(async () => (await store.event(0))?.payload, 'options.upcast')
 })
 
-test.each([apply, ({ payload }: RecordedEvent) => Object.assign(Object(payload), today)])(
-  'cannot write a field that it has not named',
-  async (apply) => {
-    await using store = await Store.memory({ upcast: { writes: ['first'], apply } })
-    await store.append(old)
-    const event = await store.event(0)
-    expect(() => event?.payload).toThrow("'last': add that field to upcast.writes")
-  },
-)
+test.each<[string, string, (payload: { a: { list: number[] } }) => unknown]>([
+  ['adds a field', 'b', (payload) => ({ ...payload, b: 1 })],
+  ['adds one in place', 'b', (payload) => void Object.assign(payload, { b: 1 })],
+  ['changes a nested one in place', 'a', (payload) => void payload.a.list.push(2)],
+  ['changes one to a Date', 'a', () => ({ a: new Date(0) })],
+  ['removes a field', 'a', () => ({})],
+  ['returns a text', 'a', () => 'text'],
+])('is refused if it %s without naming it', async (_, field, convert) => {
+  const read = async (writes: string[]) => {
+    const apply = ({ payload }: RecordedEvent) => convert(Object(payload))
+    await using store = await Store.memory({ upcast: { writes, apply } })
+    await store.append({ ...old, payload: { a: { list: [1] } } })
+    return (await store.event(0))?.payload
+  }
+  await expect(read(['other'])).rejects.toThrow(`'${field}': add that field to upcast.writes`)
+  await read([field])
+})
 
 test('gets the event after formerly has renamed its fields', async () => {
   const formerly = { named: { name: 'title' } }

@@ -11,7 +11,7 @@ import type { BucketOptions, BucketStats } from './uploads.js'
 /** Converts the payloads of old events to the shape that your program expects. To rename a field, use {@link Formerly}. */
 export interface Upcast {
   /**
-   * The top-level fields that `apply` adds or changes: a list for each fact, one list for all facts, or `'all'`.
+   * The top-level fields that `apply` adds, changes or removes: a list for each fact, one list for all facts, or `'all'`.
    *
    * A filter sees only what is stored, so one on such a field is rejected. If `apply` writes a field that is not
    * listed, reading that payload throws `ERR_UPCAST`.

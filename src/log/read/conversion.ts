@@ -1,7 +1,7 @@
 // Combines the options `formerly` and `upcast` into the function that converts stored payloads to those that a program
 // reads. The engine cannot run `upcast`, so a filter on a field that it writes is refused.
 
-import { isDeepStrictEqual } from 'node:util'
+import { isObject } from '../../base/contents.js'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
@@ -13,6 +13,7 @@ import { checkStrings } from './filter.js'
 import { admitsFact } from './patterns.js'
 import { checkRenames, type Renames, renamed } from './renames.js'
 
+type Members = Record<string, unknown>
 type Fields = ReadonlySet<string> | 'all'
 
 /** The fields that `upcast` writes, in the events of every fact or by fact. */
@@ -30,7 +31,7 @@ export interface Conversion {
 }
 
 const ARGUMENT = 'options.upcast'
-const NO_FIELDS: Fields = new Set()
+const NO_NAMES: ReadonlySet<string> = new Set()
 const EXAMPLE = "{ writes: { placed: ['currency'] }, apply: upcast }"
 
 export function conversionOf(upcast: unknown, formerly: unknown): Conversion | undefined {
@@ -43,11 +44,11 @@ export function conversionOf(upcast: unknown, formerly: unknown): Conversion | u
     const payload = fields === undefined ? stored : renamed(stored, fields)
     if (apply === undefined || writes === undefined) return payload
     const written = writes.byFact.get(fact) ?? writes.always
-    // The function may change its argument.
-    const before = written !== 'all' && isRecord(payload) ? { ...payload } : payload
-    const result = apply(payload === stored ? event : withPayload(event, payload))
-    if (result === undefined) return payload
-    if (written !== 'all') refuseUnlisted(before, result, written)
+    // The function may change its argument, at any depth.
+    const before = written === 'all' ? undefined : copyOfJson(payload)
+    const returned = apply(payload === stored ? event : withPayload(event, payload))
+    const result = returned === undefined ? payload : returned
+    if (written !== 'all' && !(result instanceof Promise)) refuseUnlisted(before, result, written)
     return result
   }
   const text = stringifyJson([...renames].map(([fact, fields]) => [fact, [...fields]]))
@@ -69,14 +70,14 @@ function checkUpcast(value: unknown): { apply?: Upcast['apply']; writes?: Writes
     if (fact.endsWith('*')) throw invalidArgument(own, 'is a pattern: name each fact')
     return [fact, checkFields(fields, own)] as const
   })
-  const always = isRecord(writes) ? NO_FIELDS : checkFields(writes, argument)
+  const always = isRecord(writes) ? NO_NAMES : checkFields(writes, argument)
   return { apply: apply as Upcast['apply'], writes: { always, byFact: new Map(byFact) } }
 }
 
 function checkFields(value: unknown, argument: string): Fields {
   if (value === 'all') return value
   if (Array.isArray(value)) return new Set(checkStrings(value, argument))
-  const problem = `must list the top-level fields that upcast adds or changes, as in ${EXAMPLE}, or be 'all', not ${describe(value)}`
+  const problem = `must list the top-level fields that upcast adds, changes or removes, as in ${EXAMPLE}, or be 'all', not ${describe(value)}`
   throw invalidArgument(argument, problem)
 }
 
@@ -90,20 +91,61 @@ const withPayload = (event: RecordedEvent, payload: unknown): RecordedEvent =>
     },
   })
 
-/** Throws if the list is incomplete, because a filter on the missing field would silently miss events. */
+/** `structuredClone()` takes several times as long as parsing the payload. */
+function copyOfJson(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyOfJson)
+  if (!isObject(value) || ArrayBuffer.isView(value)) return value
+  const copy: Members = { ...value }
+  for (const name in copy) if (isObject(copy[name])) copy[name] = copyOfJson(copy[name])
+  return copy
+}
+
+/** Whether a value is the same as parsed JSON, apart from the order of fields and those that are undefined. */
+function isSameJson(json: unknown, value: unknown): boolean {
+  if (json === value) return true
+  if (!isObject(json) || !isObject(value)) return false
+  if (!Array.isArray(json))
+    return !Array.isArray(value) && changedField(json, value, NO_NAMES) === undefined
+  return (
+    Array.isArray(value) &&
+    json.length === value.length &&
+    json.every((item, nth) => isSameJson(item, value[nth]))
+  )
+}
+
+/** Returns the name of a field that was added, changed or removed, unless it is among those `ignored`. */
+function changedField(
+  before: object,
+  after: object,
+  ignored: ReadonlySet<string>,
+): string | undefined {
+  for (const name in before)
+    if (!isSameJson((before as Members)[name], (after as Members)[name]) && !ignored.has(name))
+      return name
+  for (const name in after)
+    if (
+      !Object.hasOwn(before, name) &&
+      (after as Members)[name] !== undefined &&
+      !ignored.has(name)
+    )
+      return name
+  return undefined
+}
+
+const fieldsIn = (payload: unknown): object =>
+  isObject(payload) && !ArrayBuffer.isView(payload) ? payload : {}
+
+/** Throws if the list is incomplete, because a filter on the missing field would select other events than it says. */
 function refuseUnlisted(before: unknown, after: unknown, written: ReadonlySet<string>): void {
-  if (typeof after !== 'object' || after === null || ArrayBuffer.isView(after)) return
-  if (Array.isArray(after)) {
-    if (isDeepStrictEqual(before, after)) return
-    throw new Error("it has returned a list, whose fields cannot be named: write writes: 'all'")
+  if (Array.isArray(before) || Array.isArray(after)) {
+    if (isSameJson(before, after)) return
+    throw new Error("it has changed a list, whose fields cannot be named: write writes: 'all'")
   }
-  const stored = (isRecord(before) ? before : {}) as Record<string, unknown>
-  for (const name of Object.keys(after)) {
-    const value: unknown = Reflect.get(after, name)
-    if (value === stored[name] || written.has(name) || isDeepStrictEqual(value, stored[name]))
-      continue
-    throw new Error(`it has written ${describe(name)}: add that field to upcast.writes`)
-  }
+  const changed = changedField(fieldsIn(before), fieldsIn(after), written)
+  if (changed !== undefined)
+    throw new Error(
+      `it has added, changed or removed ${describe(changed)}: add that field to upcast.writes`,
+    )
 }
 
 const has = (fields: Fields, name: string): boolean => fields === 'all' || fields.has(name)
