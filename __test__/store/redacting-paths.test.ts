@@ -40,6 +40,27 @@ test.each(['lines[0].to', 'lines.*.to', '$.by'])('%s is refused', async (member)
   await rejectedArgument(() => store.redact('order:1', { members: [member] }), 'options.members')
 })
 
+test('the items of a payload that is a list lose their member', async () => {
+  const store = await openStore(temporaryFolder())
+  await store.append({ ...paid, payload: [{ card: 1, at: 2 }] })
+  await store.redact({ payload: { card: 1 } }, { members: ['card'] })
+  expect((await store.event(0))?.payload).toEqual([{ at: 2 }])
+})
+
+test("a payload's own field metadata is not taken for the event's", async () => {
+  const store = await openStore(temporaryFolder())
+  const read = async () => (await store.all().toArray()).map((one) => [one.payload, one.metadata])
+  await store.append({ ...paid, payload: { metadata: { ip: 1 } }, metadata: { ip: 2 } })
+  await store.redact('order:1', { members: ['metadata.ip'] })
+  expect(await read()).toEqual([[{ metadata: { ip: 1 } }, {}]])
+  await store.append({ ...paid, entity: 'order:2', payload: { metadata: { ip: 3 } } })
+  await expect(store.redact('order:2', { members: ['metadata.ip'] })).rejects.toThrow(
+    /write .payload\.metadata\.ip/,
+  )
+  await store.redact('order:2', { members: ['payload.metadata.ip'] })
+  expect((await read())[1]).toEqual([{ metadata: {} }, metadata])
+})
+
 test.each(['home.street', 'payload.home'])('%s is refused if it is encrypted', async (member) => {
   const { store } = await declaringStore()
   await store.append(registered('user:1', 'x', { home: { street: 'Lane' } }))

@@ -69,6 +69,7 @@ export async function storedMembers(
   members: readonly string[],
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<string[]> {
+  await refuseMistakenParts(session, filters, members, window)
   if (session.upcast === undefined) return [...members]
   const { renames, writes } = session.upcast
   const paths = members.flatMap((member) => inPayload(member) ?? [])
@@ -107,6 +108,32 @@ export async function storedMembers(
     ARGUMENT,
     `has a renamed field, whose other name ${describe(shared)} is a different field in '${inOtherFact.get(shared)}' events: redact each fact by itself, as in redact({ entity, fact }, { members })`,
   )
+}
+
+/** Payloads often have a field `metadata` or `payload` of their own, in which a path that names a part finds nothing. */
+async function refuseMistakenParts(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  members: readonly string[],
+  window: Pick<Window, 'from' | 'asOf' | 'signal'>,
+): Promise<void> {
+  const ofParts = members.filter(
+    (path) => /^(payload|metadata)\./.test(path) && !members.includes(`payload.${path}`),
+  )
+  if (ofParts.length === 0) return
+  for await (const event of new LogQuery(session, filters, window, true)) {
+    // An earlier redaction may have removed the field that is meant.
+    if (event.redacted) continue
+    const payload =
+      unlessUnreadable(() => payloadBeforeUpcast(event)) ?? unlessUnreadable(() => event.json())
+    const parts = { payload, metadata: unlessUnreadable(() => event.metadata) }
+    const path = ofParts.find((one) => hasPath(payload, one) && !hasPath(parts, one))
+    if (path === undefined) continue
+    throw invalidArgument(
+      ARGUMENT,
+      `has ${describe(path)}, which names a field of the event's ${firstName(path)}. The event at position ${event.position} has that whole path inside its payload, where it would stay: write ${describe(`payload.${path}`)}`,
+    )
+  }
 }
 
 /** An event that cannot be decoded, decrypted or upcast must not prevent its redaction. */

@@ -5,16 +5,15 @@ use super::scanner::{Scanner, Token};
 /// Bounds the recursion. A value below this level that a path leads into is replaced by `null` as a whole.
 const MAX_DEPTH: usize = 256;
 
-/// Returns a JSON object without some members, leaving the text of the others unchanged. Returns `None` if the JSON has
-/// none of those members, or is not an object.
+/// Returns JSON without some members, leaving the text of the others unchanged. Returns `None` if the JSON has none of
+/// those members.
 ///
-/// `names` are top-level members. A path selects every member whose name and those of its parents give the path when
+/// `names` are members of the top-level object, or of the items of a top-level array. A path selects every member whose name and those of its parents give the path when
 /// they are joined by dots. It reaches all items of an array, or one by its index. A selected item becomes `null`, so
 /// that a second removal changes nothing.
 pub(crate) fn without_members(json: &[u8], names: &[&[u8]], paths: &[&[u8]]) -> Option<Vec<u8>> {
     let mut copy = Pruning { json, scanner: Scanner::new(json), out: Vec::new(), is_found: false };
-    let Token::Object = copy.scanner.begin()? else { return None };
-    copy.object(names, paths, 0)?;
+    copy.value(names, paths, 0)?;
     (copy.is_found && copy.scanner.is_at_end()).then_some(copy.out)
 }
 
@@ -56,14 +55,14 @@ impl<'a> Pruning<'a> {
                 self.out.push(b',');
             }
             self.out.extend_from_slice(self.text_from(start)?.trim_ascii_start());
-            self.value(&below(paths, &key), depth + 1)?;
+            self.value(&[], &below(paths, &key), depth + 1)?;
         }
         self.out.push(b'}');
         Some(())
     }
 
     /// Copies the rest of an array that has begun.
-    fn array(&mut self, paths: &[&[u8]], depth: usize) -> Option<()> {
+    fn array(&mut self, names: &[&[u8]], paths: &[&[u8]], depth: usize) -> Option<()> {
         self.out.push(b'[');
         let mut count = 0_usize;
         while self.scanner.has_next(b']', count == 0)? {
@@ -76,7 +75,7 @@ impl<'a> Pruning<'a> {
                 let mut inner = [paths, &below(paths, index.as_bytes())].concat();
                 inner.sort_unstable();
                 inner.dedup();
-                self.value(&inner, depth + 1)?;
+                self.value(names, &inner, depth + 1)?;
             }
             count += 1;
         }
@@ -84,13 +83,14 @@ impl<'a> Pruning<'a> {
         Some(())
     }
 
-    fn value(&mut self, paths: &[&[u8]], depth: usize) -> Option<()> {
+    fn value(&mut self, names: &[&[u8]], paths: &[&[u8]], depth: usize) -> Option<()> {
+        let is_searched = !(names.is_empty() && paths.is_empty());
         let start = self.offset();
         match self.scanner.begin()? {
-            open @ (Token::Object | Token::Array) if !paths.is_empty() => match open {
+            open @ (Token::Object | Token::Array) if is_searched => match open {
                 _ if depth > MAX_DEPTH => self.blank(open),
-                Token::Object => self.object(&[], paths, depth),
-                _ => self.array(paths, depth),
+                Token::Object => self.object(names, paths, depth),
+                _ => self.array(names, paths, depth),
             },
             other => {
                 self.scanner.finish(other)?;
@@ -126,7 +126,7 @@ mod tests {
         assert_eq!(without(json, &["b"], &[]).unwrap(), r#"{"a" : [1, {"b": 2}],"c":{"b":0}}"#);
         assert_eq!(without(json, &["a", "b", "c"], &[]).unwrap(), "{}");
         for other in
-            ["{}", r#"{"b":{"a":1}}"#, r#"[{"a":1}]"#, "1", "{", r#"{"a"}"#, r#"{"a":1} 1"#]
+            ["{}", r#"{"b":{"a":1}}"#, r#"[{"b":{"a":1}}]"#, "1", "{", r#"{"a"}"#, r#"{"a":1} 1"#]
         {
             assert_eq!(without(other, &["a"], &[]), None, "{other}");
         }
@@ -139,6 +139,12 @@ mod tests {
         assert_eq!(left(&[], &["a.b"]), r#"{"a":[{"c":1.50},[{}],3],"d":{"a":{"b":5}}}"#);
         assert_eq!(left(&["a.b"], &["d.a"]), r#"{"a":[{"b":1,"c":1.50},[{"b":2}],3],"d":{}}"#);
         assert_eq!(left(&["d", "a.b"], &["a.0.c", "a.2"]), r#"{"a":[{"b":1},[{"b":2}],null]}"#);
+    }
+
+    #[test]
+    fn a_name_reaches_the_items_of_a_top_level_array() {
+        let json = r#"[{"a":1,"b":{"a":2}},[{"a":3}],"a"]"#;
+        assert_eq!(without(json, &["a"], &[]).unwrap(), r#"[{"b":{"a":2}},[{}],"a"]"#);
     }
 
     #[test]

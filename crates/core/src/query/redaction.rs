@@ -92,17 +92,17 @@ fn tags_left(segment: &Segment, record: &Record<'_>, fields: &[Field]) -> Result
     Ok(left)
 }
 
-/// Returns one part of an event without the members among these fields, or `None` if it has none of them. A path may
-/// begin with the name of the part, as that of an index does.
+/// Returns one part of an event without the members among these fields, or `None` if it has none of them. A path
+/// that begins with the name of a part, as that of an index does, applies to that part only.
 fn without_fields(part: &str, json: &[u8], fields: &[Field]) -> Option<Vec<u8>> {
     let (mut names, mut paths) = (Vec::new(), Vec::new());
     for field in fields {
         match field {
             Field::Member(name) => names.push(name.as_bytes()),
-            Field::Path(path) => {
-                paths.push(path.as_bytes());
+            Field::Path(path) if path.starts_with(PAYLOAD) || path.starts_with(METADATA) => {
                 paths.extend(path.strip_prefix(part).map(str::as_bytes));
             }
+            Field::Path(path) => paths.push(path.as_bytes()),
             Field::Tag(_) | Field::AllTags | Field::Content => {}
         }
     }
