@@ -143,6 +143,10 @@ describe('a view that the program keeps', () => {
     }
     await projection.upTo(await store.append(eventsOf('a', 1)))
     expect([state.total, byEntity.size, copyState(versions)]).toEqual([2, 1, [2, 3]])
+    expect([inspect(state), inspect(byEntity)]).toEqual([
+      inspect(copyState(state)),
+      "Map(1) { 'a' => [ 2, 3 ] }",
+    ])
   })
 
   test('stays as it is if apply returns a new state for each event', async () => {

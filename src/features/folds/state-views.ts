@@ -5,7 +5,7 @@ import { isDate, isMap, isSet } from 'node:util/types'
 import { invalidArgument } from '../../base/coded-error.js'
 import { isObject, kindOf } from '../../base/contents.js'
 import type { ReadonlyState, WritableState } from '../../types/index.js'
-import { isBuiltIn, isPlain } from './copying.js'
+import { INSPECT, isBuiltIn, isPlain } from './copying.js'
 
 type Members = Record<PropertyKey, unknown>
 type Collection = Map<unknown, unknown> | Set<unknown>
@@ -86,6 +86,7 @@ export class StateViews {
       if (view === undefined || view.successor !== undefined) continue
       if (!isObject(after) || kindOf(before) !== kindOf(after)) continue
       view.successor = views.#views.get(after) ?? views.#create(after)
+      if (view.successor !== undefined) view.printAsSuccessor()
       const follow = (part: unknown, other: () => unknown): void => {
         if (this.#views.has(part as object)) pairs.push([part, other()])
       }
@@ -106,6 +107,10 @@ function toJSON(this: object): unknown {
   return sourceOf(this)
 }
 
+function printed(this: object): unknown {
+  return sourceOf(this)
+}
+
 /** The handler for a plain object or an array. */
 class View implements ProxyHandler<object> {
   readonly proxy: object
@@ -114,14 +119,20 @@ class View implements ProxyHandler<object> {
   successor: View | undefined
   readonly #views: StateViews
   readonly #source: object
+  readonly #target: object
 
   constructor(views: StateViews, source: object) {
     this.#views = views
     this.#source = source
     this.isLocked = !Object.isExtensible(source)
     // A proxy must report the members of a frozen target as they are. The traps never read their target.
-    const target = this.isLocked ? shallowCopyOf(source) : source
-    this.proxy = new Proxy(target, this)
+    this.#target = this.isLocked ? shallowCopyOf(source) : source
+    this.proxy = new Proxy(this.#target, this)
+  }
+
+  /** `console.log()` prints the target of a proxy, which may have deleted data by now. */
+  printAsSuccessor(): void {
+    Reflect.defineProperty(this.#target, INSPECT, { value: printed, configurable: true })
   }
 
   get #latest(): View {
