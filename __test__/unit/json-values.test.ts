@@ -127,6 +127,11 @@ const refused: readonly [string, () => unknown, RegExp][] = [
     /private members/,
   ],
   [
+    'a private member that only a static method reads',
+    () => instanceOf('class { a = 1; #b = 2; static b(one) { return one.#b } }'),
+    /private members/,
+  ],
+  [
     'a private member that was compiled',
     () => instanceOf('class { a = 1; b() { return __classPrivateFieldGet(this, _b) } }'),
     /private members/,

@@ -14,7 +14,7 @@ export function hasOwnToJson({ toJSON }: { toJSON?: unknown }): boolean {
 }
 
 /** Matches the use of a private member, also as TypeScript, esbuild, Babel and SWC compile it for older runtimes. */
-const PRIVATE_MEMBER = /\bthis\.#|_(?:class_?private_?field|private(?:Add|Get))/i
+const PRIVATE_MEMBER = /[\w$)\]?]\.#[\w$]|_(?:class_?private_?field|private(?:Add|Get))/i
 
 /** What the instances of a class inherit. */
 interface Inherited {
