@@ -1,5 +1,5 @@
 // Filters beside envelopes that no declaration describes: those of the option `encrypt`, and copies.
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { Filter, RecordedEvent, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { releases } from '../helpers/encryption.js'
@@ -124,6 +124,32 @@ describe('a copied envelope', () => {
       await expectRefusedEverywhere(store, { fact, payload: { email: 'a' } })
       expect(positions(await store.query({ payload: { topic: 't' } }).toArray())).toEqual([0])
     }
+  })
+
+  test('is not stored before the store has recorded what it hides', async () => {
+    const source = await (await releases())({})
+    await source.append(note({ email: 'a' }))
+    const copy = copyOf(await source.event(0))
+    const store = await (await releases())()
+    const { writer } = contextOf(store, 'test')
+    const failing = vi.spyOn(writer, 'call').mockRejectedValueOnce(new Error('no room'))
+    const [refused, later] = [store.append(copy), store.append({ entity: 'e', fact })]
+    await expect(refused).rejects.toThrow('no room')
+    expect(await later).toMatchObject({ position: 0 })
+    failing.mockRestore()
+    await store.append(copy)
+    await expectRefusedEverywhere(store, { fact, payload: { email: 'a' } })
+  })
+
+  testWithFiles('is recorded if the store closes while it is pending', async () => {
+    const source = await (await releases())({})
+    await source.append(note({ email: 'a' }))
+    const open = await releases()
+    const store = await open()
+    const pending = store.append(copyOf(await source.event(0)))
+    await store.close()
+    expect(await pending).toMatchObject({ position: 0 })
+    await expectRefusedEverywhere(await open(), { fact, payload: { email: 'a' } })
   })
 
   test('of a personal fact is checked for the clear fields that it lacks', async () => {

@@ -10,8 +10,8 @@ import { startCompressing } from '../features/compression/compressor.js'
 import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
 import { PullConsumerRegistry } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
+import { copyRecorderOf } from '../features/encryption/copy-recorder.js'
 import { DeclarationRecord } from '../features/encryption/declaration-record.js'
-import { recordCopies } from '../features/encryption/undeclared-envelopes.js'
 import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { startChecks } from '../features/problems/checks.js'
@@ -149,8 +149,7 @@ export function newContext(
   queue.durability = durability
   queue.needs = needs
   // One tenant must not be able to stop the filters of all others.
-  if (!isLimited)
-    queue.onCopied = (copies, receipt) => recordCopies({ session, queue, writer }, copies, receipt)
+  if (!isLimited) queue.copyRecorder = copyRecorderOf({ session, queue, writer })
   session.declarations = queue.declarations
   session.requiredFields = queue.schemas?.requiredFields
   queue.declarations.conversion = session.upcast

@@ -1,18 +1,15 @@
-// Records the envelopes that no declaration describes: those of the option `encrypt`, and those that are copied or
-// imported as they are. Filters that would miss them are refused from then on.
+// Records the envelopes that no declaration describes: those of the option `encrypt`, and those that an earlier release has
+// stored. copy-recorder.ts records copies. Filters that would miss them are refused from then on.
 
-import { afterAppend, invalidArgument } from '../../base/errors.js'
+import { invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
-import type { Copies } from '../../log/append/event-packer.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, JSON_ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
-import type { ClearFields, FactField } from '../../log/personal/read/declaration-history.js'
-import { namesOf } from '../../log/personal/read/declarations.js'
+import type { ClearFields } from '../../log/personal/read/declaration-history.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
-import type { Receipt } from '../../types/index.js'
 import { DECLARE_PERSONAL } from './declaration-calls.js'
 import { isEncrypted } from './loosening.js'
 import { factsOf, SAMPLE } from './stored-in-clear.js'
@@ -31,58 +28,6 @@ export function recordEncryptOption(store: StoreContext): void {
     await checkFirstUndeclared(store, found)
     await store.writer.call(DECLARE_PERSONAL, { facts: {}, undeclared: [found] })
   }
-}
-
-type Copier = Pick<StoreContext, 'session' | 'queue' | 'writer'>
-
-/** Records the fields that copied envelopes may have encrypted, once they are stored. */
-export function recordCopies(
-  store: Copier,
-  copies: Copies,
-  receipt: Receipt,
-): Receipt | Promise<Receipt> {
-  const { personal, history } = store.queue.declarations
-  const [facts, absent] = [[] as string[], [] as FactField[]]
-  for (const [fact, present] of copies) {
-    const declared = personal?.facts.get(fact)
-    if (declared === undefined) {
-      if (!history.accountsFor([fact, present])) facts.push(fact)
-    } else
-      for (const field of declared.except) {
-        const names = namesOf(declared, field)
-        if (names.some((name) => present.includes(name))) continue
-        for (const name of names)
-          if (!history.encryptedFieldsOf(fact).includes(name)) absent.push([fact, name])
-      }
-  }
-  if (facts.length + absent.length === 0) return receipt
-  return record(store, facts, absent, receipt).then(
-    () => receipt,
-    (error: unknown) => Promise.reject(afterAppend(error)),
-  )
-}
-
-/** A clear field that is absent is usually optional. Without the keys, that is left to a check of all events. */
-async function record(
-  { session, queue, writer }: Copier,
-  facts: readonly string[],
-  absent: readonly FactField[],
-  { position, lastPosition }: Receipt,
-): Promise<void> {
-  const { history } = queue.declarations
-  const window = { after: position - 1, asOf: lastPosition }
-  const undeclared: ClearFields[] = []
-  for (const fact of facts) {
-    const clear = await clearFieldsIn(session, fact, window, history.undeclared.get(fact))
-    if (clear !== undefined && !history.accountsFor([fact, clear])) undeclared.push([fact, clear])
-  }
-  const [encrypted, outdated] = [[] as FactField[], [] as FactField[]]
-  for (const one of absent) {
-    const found = await isEncrypted(session, one[0], [one[1]], window).catch(() => undefined)
-    if (found !== false) (found ? encrypted : outdated).push(one)
-  }
-  if (undeclared.length + encrypted.length + outdated.length > 0)
-    await writer.call(DECLARE_PERSONAL, { facts: {}, undeclared, encrypted, outdated })
 }
 
 /**
@@ -117,16 +62,15 @@ export async function surveyUndeclared({ session, queue, writer }: StoreContext)
 }
 
 /**
- * Returns the fields that no envelope of a fact in a window has encrypted, among those that one has clear or that are
- * `known` to be clear. Returns undefined if the window has no envelope.
+ * Returns the fields that no envelope of a fact in a window has encrypted, among those that one has clear.
+ * Returns undefined if the window has no envelope.
  */
 async function clearFieldsIn(
   session: Session,
   fact: string,
   window: Window,
-  known: readonly string[] = [],
 ): Promise<string[] | undefined> {
-  const counts = new Map(known.map((name) => [name, 0]))
+  const counts = new Map<string, number>()
   let [envelopes, after] = [0, -1]
   const newest = { ...window, backwards: true, decrypt: false }
   for await (const event of new LogQuery(session, [{ fact: [fact] }], newest)) {

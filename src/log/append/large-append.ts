@@ -39,8 +39,8 @@ export class LargeAppend {
   }
 
   #encrypt(): void {
-    if (!this.submission.lacksKeys) return
-    this.encrypting = this.submission.envelopes?.encryptAll().then(() => {
+    if (!this.submission.isIncomplete) return
+    this.encrypting = this.submission.complete().then(() => {
       this.encrypting = undefined
     })
   }

@@ -68,6 +68,14 @@ export class PausedAppends {
     return this.#lastWithoutKeys === undefined && this.#appends.length === 0
   }
 
+  /** Whether an append waits for `Submission.complete()`, or is about to. */
+  get hasIncomplete(): boolean {
+    return (
+      this.#lastWithoutKeys !== undefined ||
+      this.#appends.some(({ large }) => large.encrypting !== undefined)
+    )
+  }
+
   /**
    * Whether a paused append is being packed. Only a getter or toJSON() of one of its events can observe this as true.
    */

@@ -37,17 +37,18 @@ export interface RawEvent {
 }
 
 /**
- * Returns the names of the clear fields. `declared` has the accepted versions of the fact's declaration, and `event` is
- * the event's name in error messages.
+ * Returns the envelope, and the names of the clear fields. `declared` has the accepted versions of the fact's declaration,
+ * and `event` is the event's name in error messages.
  */
 export function checkEnvelope(
   { contentType, payload }: RawEvent,
   declared: readonly DeclaredFact[] | undefined,
   event: string,
-): string[] {
+): { readonly clear: string[]; readonly envelope: Buffer } {
   // A program may append arbitrary bytes with this type, so that is an error only for
   // declared facts.
-  if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload)) return []
+  if (declared === undefined && contentType === ENVELOPE_TYPE && isUint8(payload))
+    return { clear: [], envelope: bufferOf(payload) }
   const { clear = {}, envelope } = partsOf(payload, contentType) ?? {}
   if (envelope === undefined || subjectOf(envelope, 0, envelope.length) === undefined) {
     throw invalidArgument(
@@ -61,7 +62,7 @@ export function checkEnvelope(
     const problem = `has the field '${exposed}' in the clear, but the declaration of its fact does not list that in except`
     throw invalidArgument(`${event}.payload`, problem)
   }
-  return names
+  return { clear: names, envelope }
 }
 
 const isClearIn = (declared: readonly DeclaredFact[], name: string): boolean =>

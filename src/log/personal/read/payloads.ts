@@ -16,6 +16,7 @@ import {
   type BufferSlice,
   DataKey,
   ENVELOPE_MEMBER,
+  ENVELOPE_TYPE,
   type EventNames,
   encryptionMissing,
   splitJson,
@@ -89,6 +90,17 @@ export function decryptedPayload(
   // Object.assign() is faster than a spread, but would treat a member named __proto__ as the prototype.
   const mayAssign = isRecord(payload) && !Object.hasOwn(payload, '__proto__')
   return mayAssign ? Object.assign(clear, payload) : { ...clear, ...(payload as object) }
+}
+
+/** Returns the names of the fields in an envelope that is not stored yet. One that cannot be decrypted has none. */
+export function fieldsInEnvelope(envelope: Buffer, event: EventNames, key: DataKey): string[] {
+  try {
+    const plaintext = key.decrypt(envelope, 0, envelope.length, event)
+    const payload = plaintext && payloadOf(plaintext, { position: -1, contentType: ENVELOPE_TYPE })
+    return isRecord(payload) ? Object.keys(payload) : []
+  } catch {
+    return []
+  }
 }
 
 /** Whether a key decrypts the envelope of an event. */
