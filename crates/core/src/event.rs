@@ -142,7 +142,7 @@ fn check_no_star(value: &str, argument: impl Fn() -> Argument) -> Result<()> {
     if value.ends_with('*') {
         return Err(Error::invalid(
             argument(),
-            "ends in '*', which means a prefix in queries; choose another last character",
+            "ends in '*', which means a prefix in URLs, tokens and commands; choose another last character",
         ));
     }
     Ok(())
