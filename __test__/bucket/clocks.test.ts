@@ -18,7 +18,7 @@ import { moduleWith } from './buckets.js'
 import { startProvider } from './provider.js'
 
 vi.setConfig({ testTimeout: 120_000 })
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
 
 const DAY_MS = 86_400_000
 
@@ -59,7 +59,7 @@ test.each([-3_600_000, -400 * DAY_MS, 400 * DAY_MS])(
   'one start with a clock that is %i ms ahead spoils no other restore',
   async (aheadMs) => {
     const [bucket, times, positions] = [new FolderBucket(), [] as Date[], [] as number[]]
-    const warnings = await warningsOf('TETRALOG_BUCKET', async () =>
+    const warnings = await warningsOf('CLOCK_OFF', async () =>
       times.push(...(await runWith(bucket, [0, aheadMs, 0, 0]))),
     )
     expect(`${warnings}`).toContain("This machine's clock")
@@ -68,6 +68,15 @@ test.each([-3_600_000, -400 * DAY_MS, 400 * DAY_MS])(
     expect(positions).toEqual([0, 0, 2, 3, 1, 3])
   },
 )
+
+test('a restore says if it has left out points whose time is in doubt', async () => {
+  const bucket = new FolderBucket()
+  const [, doubtful, , later] = await runWith(bucket, [0, -3_600_000, 0, 0])
+  const restore = (asOf: Date | undefined) =>
+    Store.restore(bucket.quiet, temporaryFolder(), { asOf })
+  expect(await restore(doubtful)).toMatchObject({ position: 0, endedEarly: true })
+  expect(await restore(later)).not.toHaveProperty('endedEarly')
+})
 
 test('a fast clock does not take a lease', async () => {
   const bucket = new FolderBucket()
@@ -88,9 +97,7 @@ test("the server's clock dates the restore points, and shows that a lease has ex
     Date.now() + 300_000,
   )
   provider.quirks.aheadMs = 800_000
-  expect(
-    await warningsOf('TETRALOG_BUCKET', () => openStore(temporaryFolder(), { bucket })),
-  ).toEqual([])
+  expect(await warningsOf('CLOCK_OFF', () => openStore(temporaryFolder(), { bucket }))).toEqual([])
 })
 
 test.each([-600_000, 600_000])(
@@ -149,7 +156,7 @@ test("a folder's own clock shows that a lease has expired", async () => {
   const renewedAt = new Date(Date.now() - 100_000)
   utimesSync(join(copy.path, copy.keys('leases/').at(-1) as string), renewedAt, renewedAt)
   const opening = async () => expect(await (await copy.open()).head()).toBe(0)
-  expect(await warningsOf('TETRALOG_BUCKET', opening)).toEqual([])
+  expect(await warningsOf('CLOCK_OFF', opening)).toEqual([])
 })
 
 test.each([

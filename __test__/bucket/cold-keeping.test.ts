@@ -14,12 +14,12 @@ import { coldFiles, fillSegments, hasZstd, offloading, SMALL } from '../helpers/
 import { httpGet } from '../helpers/http-get.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { contentsOf, FolderBucket, objectsOfFixture } from './backups.js'
 import { failsAs, IN_MEMORY, moduleWith } from './buckets.js'
 import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
 
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING')
 
 const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 25_000, interval: 100 })
 
@@ -248,12 +248,16 @@ test('a lost object is no damage, and its events return with it', { tags: 'slow'
   expect([(await store.event(0))?.position, (await store.verify()).ok]).toEqual([0, true])
 })
 
-test('a lost object is announced as a problem, and not as a lag', { tags: 'slow' }, async () => {
+test('a lost object is listed as a problem', { tags: 'slow' }, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)
   rmSync(objectOf(bucket, folder))
-  const warnings = await warningsOf('TETRALOG_BUCKET', async () => (await open()).upload())
-  expect(warnings).toEqual([expect.stringMatching(/^The backup has a problem.*only copy/)])
+  allowWarnings('BUCKET_FAILING')
+  const store = await open()
+  await store.upload()
+  expect(await store.problems()).toMatchObject([
+    { code: 'BUCKET_FAILING', message: expect.stringContaining('only copy') },
+  ])
 })
 
 test('a repair replaces a damaged cold file, and gives up a lost object only in the right prefix', {

@@ -22,7 +22,7 @@ import { FolderBucket } from './backups.js'
 import { failsAs } from './buckets.js'
 import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
 
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING')
 
 const EVENT = { entity: 'recent', fact: 'noted' }
 const COUNT = { initial: () => 0, apply: (count: number) => count + 1 }
@@ -234,7 +234,7 @@ test('followers that wait for cold events say why, in stats() and in one warning
   const problem = async () => (await store.stats()).bucket?.problem
   const bringBack = bucket.takeAway()
   const reason = expect.stringMatching(/waiting for cold events.*mount the disk/)
-  const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
+  const warnings = await warningsOf('BUCKET_FAILING', async () => {
     const projection = store.project(COUNT, { entity: 'order:1' })
     const subscription = store.subscribe({ entity: 'order:2' }, { from: 'start' })
     const first = subscription[Symbol.asyncIterator]().next()

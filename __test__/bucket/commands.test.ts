@@ -60,7 +60,7 @@ test('repair names the bucket, and fetches from it', async () => {
 test('a repair with --no-bucket gives up events, so that the prefix refuses the store', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({}, folder)
   await appendOrders(store, 20)
@@ -84,7 +84,7 @@ test('the restore point of an empty store is shown without a position', {
 test('a server whose bucket was taken over is not ready, and closes without waiting for the lease', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const bucket = new FolderBucket()
   const store = await bucket.open({ shared: true })
   const { url } = await store.serve({ port: 0 })
@@ -117,7 +117,7 @@ test.each([
 })
 
 test('info, /stats and /metrics show the lag and the problem', { tags: 'slow' }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({ shared: true }, folder)
   const { url, token } = await store.serve({ port: 0 })

@@ -61,7 +61,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
   test('an undeletion and a changed retention rule wait for the bucket', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const { bucket, store } = await open(BUCKET)
     const rule = { name: 'recent', match: { entity: 'other' }, maxCount: 5 }
     const rulesInBucket = async () => (await bucket.restored()).retention.list().toArray()
@@ -83,7 +83,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
   test('without the bucket, calls and their repeats fail, and others go on', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [{ bucket, store }, id] = [await open(), randomUUID()]
     const calls = [
       () => store.append({ ...EVENT, id }, BUCKET),
@@ -103,7 +103,7 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     'with %s, nothing is delivered before its upload',
     { tags: 'slow' },
     async (how) => {
-      allowWarnings('TETRALOG_BUCKET')
+      allowWarnings('BUCKET_FAILING')
       const [own, ofStore] = how === 'an option' ? [BUCKET, {}] : [{}, BUCKET]
       const [{ bucket, store }, database, handled] = [
         await open(ofStore),
@@ -274,7 +274,7 @@ test("a client that encrypts waits for its vault's bucket too, and needs one", {
 test("a client stores no event before its key is in the bucket of the vault's server", {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const ofVault = new FolderBucket()
   const [store, vault] = [await new FolderBucket().open(BUCKET), await ofVault.open()]
   const { url, token } = await served({ store })

@@ -140,10 +140,13 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
     await first.close()
     const wrong = { ...s3.credentials, secretAccessKey: 'not-the-secret' }
     for (const credentials of [wrong, s3.readOnly]) {
-      const messages = await warningsOf('TETRALOG_BUCKET', async () => {
+      const messages = await warningsOf('BUCKET_FAILING', async () => {
         await using store = await Store.open(folder, { bucket: { url, credentials } })
         await store.append(EVENT)
         await failsAs('refused', () => store.upload())
+        const problems = await store.problems()
+        expect(problems).toMatchObject([{ code: 'BUCKET_FAILING' }])
+        expect(JSON.stringify(problems)).not.toContain(credentials.secretAccessKey)
       })
       expect(messages).not.toEqual([])
       expect(messages.join()).not.toContain(credentials.secretAccessKey)

@@ -146,7 +146,7 @@ describe('another prefix', () => {
   })
 
   test('may replace one that has never accepted the store', async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     await (await openStore(folder)).close()
     const url = pathToFileURL(join(temporaryFolder(), 'no', 'parent'))

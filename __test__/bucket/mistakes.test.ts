@@ -24,7 +24,7 @@ import { failsAs } from './buckets.js'
 import { coldIn, coldStore, WatchedBucket } from './cold-stores.js'
 
 vi.setConfig({ testTimeout: 120_000 })
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING')
 
 const lengthOf = async (store: Store) => (await store.all().toArray()).length
 
@@ -210,7 +210,7 @@ test.each([/seg\.zst$/, /^increments/])(
     lose(bucket, pattern)
     expect(await isOk()).toBe(false)
     await failsAs('missing', () => bucket.open())
-    expect(await warningsOf('TETRALOG_BUCKET', () => closedStore(bucket, folder))).toHaveLength(1)
+    expect(await warningsOf('BUCKET_FAILING', () => closedStore(bucket, folder))).toHaveLength(1)
     expect(await isOk()).toBe(true)
   },
 )

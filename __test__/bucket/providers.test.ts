@@ -10,7 +10,7 @@ import { clusterOf, EVENT, gate, nodeOf } from '../cluster/nodes.js'
 import { fillSegments, offloading, SMALL } from '../helpers/compression.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { allowWarnings, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
 import { bucketAt, failsAs } from './buckets.js'
 import { startProvider } from './provider.js'
@@ -36,7 +36,7 @@ test.each([
   [{ reordersMs: Infinity }, 'outdated objects'],
   [{ hides: /./ }, 'strong consistency'],
 ])('a server with %o is refused, and gets no lease', { tags: 'slow' }, async (quirks, text) => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [{ bucket, keys }, folder] = [await startProvider(quirks), temporaryFolder()]
   expect((await failsAs('refused', () => Store.open(folder, { bucket }))).message).toContain(text)
   await (await Store.open(folder)).close()
@@ -56,17 +56,12 @@ test('a server that reorders writes within a second passes the probe, and keeps 
   expect(await greatestLease(bucket)).toMatchObject({ released: true, permit: 'a permit' })
 })
 
-test('a purge warns that old versions remain', { tags: 'slow' }, async () => {
+test('a purge says that old versions remain', { tags: 'slow' }, async () => {
   const { bucket } = await startProvider({ isVersioned: true })
   const store = await openStore(temporaryFolder(), { bucket })
   await store.append(EVENT)
-  expect(await warningsOf('TETRALOG_BUCKET', () => store.compact({ purgeBucket: true }))).toEqual(
-    [],
-  )
   await store.delete('e')
-  expect(
-    `${await warningsOf('TETRALOG_BUCKET', () => store.compact({ purgeBucket: true }))}`,
-  ).toContain('old versions')
+  expect(await store.compact({ purgeBucket: true })).toMatchObject({ bucketKeepsVersions: true })
 })
 
 test('addressing=virtual puts the bucket into the host name', () => {
@@ -83,7 +78,7 @@ test('addressing=virtual puts the bucket into the host name', () => {
 test('offloading goes on while garbage is deleted, and its manifests do not pile up', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [deleting, folder] = [gate(), temporaryFolder()]
   const { bucket, keys } = await startProvider({ deleting: deleting.promise })
   const store = await openStore(folder, { ...SMALL, bucket: { ...bucket, localBytes: 0 } })

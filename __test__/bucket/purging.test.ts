@@ -48,7 +48,7 @@ describe.skipIf(!hasZstd)('compact() with purgeBucket (needs zstd)', () => {
     tags: 'slow',
     timeout: 60_000,
   }, async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     for (const restarts of [false, true]) {
       const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
       const store = await bucket.open({}, folder)
@@ -116,7 +116,7 @@ describe('an encrypted store', () => {
     'is uploaded only after its vault, with %o',
     { tags: 'slow' },
     async (options) => {
-      allowWarnings('TETRALOG_BUCKET')
+      allowWarnings('BUCKET_FAILING')
       const { ofStore, ofVault, vault, store, restored } = await encrypted(options)
       await store.append(secretOf('a'))
       await store.upload()

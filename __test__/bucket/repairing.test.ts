@@ -28,7 +28,7 @@ async function uploaded(options: StoreOptions = {}, events = 2500) {
   await store.upload()
   await appendOrders(store, events)
   await store.close()
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const later = await openStore(folder, { ...SMALL, ...options, bucket: false })
   await appendOrders(later, 100)
   const contents = await contentsOf(later)

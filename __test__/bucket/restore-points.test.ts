@@ -90,7 +90,7 @@ test.each(['embedded', 'shared', 'connected'])(
 )
 
 test('such a call still syncs the earlier events, and fails in a displaced store', async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const bucket = new FolderBucket()
   const store = await bucket.open({ durability: 'none' })
   await store.meta.set('value', 1).then(() => store.upload())
@@ -103,7 +103,7 @@ test('such a call still syncs the earlier events, and fails in a displaced store
 })
 
 test('removing a lost value is a change', async () => {
-  allowWarnings('TETRALOG_BUCKET', 'TASK_FAILING')
+  allowWarnings('BUCKET_FAILING', 'TASK_FAILING')
   const folder = temporaryFolder()
   const before = await openStore(folder)
   await before.meta.set('value', 1).then(() => before.close())
@@ -179,7 +179,7 @@ test('a new machine knows until when they have purged data, and when that has go
 })
 
 test('a compaction that need not purge the bucket succeeds while that fails', async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const bucket = new FolderBucket()
   const store = await bucket.open()
   const duringOutage = async () => {
@@ -238,7 +238,7 @@ test('the filter of a deleted consumer is purged, if an earlier compaction had t
 test('a detour to another prefix does not use up a pending purge', {
   tags: 'slow',
 }, async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
   const store = await bucket.open({}, folder)
   const detour = async () => {
@@ -255,7 +255,7 @@ test.each(['increments/', 'manifests/'])(
   'damage to the last of the %s ends no earlier point',
   { tags: 'slow' },
   async (kind) => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const store = await bucket.open({}, folder)
     const restart = async () => {

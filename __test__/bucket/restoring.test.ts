@@ -190,7 +190,7 @@ describe('an empty directory', () => {
     const first = await bucket.open()
     await appendOrders(first, 1)
     const stop = new AbortController()
-    const messages = await warningsOf('TETRALOG_BUCKET', async () => {
+    const messages = await warningsOf('BUCKET_FAILING', async () => {
       const warned = () => once(process, 'warning')
       void warned().then(() => stop.abort('enough'))
       await expect(bucket.open({ signal: stop.signal }, folder)).rejects.toBe('enough')

@@ -67,7 +67,7 @@ describe('historyMs', { tags: 'slow' }, () => {
   })
 
   test('that was given while the bucket was away is kept', async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     await run(bucket, folder, { historyMs: DAY })
     const bringBack = bucket.takeAway()
@@ -110,7 +110,7 @@ describe("the recorded durability 'bucket'", () => {
   )
 
   test('applies while the bucket is away, as does the size of segments', async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     await protect(bucket, folder)
     bucket.takeAway()
@@ -157,7 +157,7 @@ describe('a writer with bucket: false', { tags: 'slow' }, () => {
     ['a shared store', (folder: string) => openStore(folder, { shared: true, bucket: false })],
     ['a command', command],
   ])('that is %s gives up its role, and each append is stored once', async (_, open) => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     await run(bucket, folder)
     await using other = await open(folder)
@@ -182,7 +182,7 @@ describe('a writer with bucket: false', { tags: 'slow' }, () => {
   })
 
   test('does not keep it after a failover', async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [bucket, folder] = [new FolderBucket(), temporaryFolder()]
     const first = await bucket.open({ shared: true }, folder)
     const other = await openStore(folder, { shared: true, bucket: false })

@@ -68,7 +68,7 @@ function uploaderOf(
   directory: string,
   times: Times,
   historyMs = 100,
-  warn: (message: string) => void = () => {},
+  onProblem: (message: string) => void = () => {},
 ): Uploader {
   const settings = {
     store: store.id,
@@ -95,7 +95,7 @@ function uploaderOf(
       report() {},
       onWait() {},
       onOtherWriter() {},
-      warn,
+      setProblem: (_, problem) => problem && onProblem(problem.message),
       beforeSending: async () => {},
       beforePinning: async () => () => {},
     },

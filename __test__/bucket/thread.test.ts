@@ -23,7 +23,7 @@ import { FolderBucket } from './backups.js'
 import { failsAs, moduleWith } from './buckets.js'
 
 vi.setConfig({ testTimeout: 90_000 })
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING', 'TETRALOG_HANDLER_FAILED')
 
 const BACKEND = new URL('../../dist/benchmark/cold/folder-objects.js', import.meta.url).href
 const EVENT = { entity: 'order:1', fact: 'placed' }
@@ -59,7 +59,7 @@ async function fragileStore(more: { localBytes?: number } = {}) {
 
 test('a thread that dies causes a warning, and a new one continues the backup', async () => {
   const { store, files, fatal, problem } = await fragileStore()
-  const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
+  const warnings = await warningsOf('TETRALOG_HANDLER_FAILED', async () => {
     writeFileSync(fatal, '')
     await store.append(EVENT)
     await store.upload().catch(() => {})

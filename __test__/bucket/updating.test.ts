@@ -14,7 +14,7 @@ import { failsAs } from './buckets.js'
 import { coldIn, coldStore } from './cold-stores.js'
 
 vi.setConfig({ testTimeout: 120_000 })
-allowWarnings('TETRALOG_BUCKET')
+allowWarnings('BUCKET_FAILING')
 
 type Work = (store: Store) => Promise<unknown>
 
@@ -42,7 +42,7 @@ test.each<[string, Work]>([
   ],
 ])('the old directory is brought up to date after its successor has %s', async (_, work) => {
   const { bucket, blue, green, run, contents } = await deployed(work)
-  const warnings = await warningsOf('TETRALOG_BUCKET', async () =>
+  const warnings = await warningsOf('BUCKET_FAILING', async () =>
     expect(await run(blue, async () => {})).toEqual(contents),
   )
   expect(warnings).toEqual([expect.stringContaining('brought up to date')])

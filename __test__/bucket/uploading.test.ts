@@ -121,7 +121,7 @@ test('a store without a bucket refuses upload(), and has no figures of one', asy
 })
 
 describe('a bucket that fails', () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
 
   test('stops no append, is reported once, and gets the rest afterwards', {
     tags: 'slow',
@@ -130,13 +130,12 @@ describe('a bucket that fails', () => {
     const store = await bucket.open()
     await store.upload()
     const bringBack = bucket.takeAway()
-    const warnings = await warningsOf('TETRALOG_BUCKET', async () => {
-      for (const _ of [1, 2]) {
-        await appendOrders(store, 1200)
-        await failsAs('refused', () => store.upload())
-      }
-    })
-    expect(warnings).toHaveLength(1)
+    allowWarnings('BUCKET_FAILING')
+    for (const _ of [1, 2]) {
+      await appendOrders(store, 1200)
+      await failsAs('refused', () => store.upload())
+    }
+    expect(await store.problems()).toMatchObject([{ code: 'BUCKET_FAILING' }])
     const { bucket: stats } = await store.stats()
     expect(stats).toMatchObject({ position: -1, problem: { reason: 'refused' } })
     expect(stats?.lagMs).toBeGreaterThan(0)
@@ -157,7 +156,7 @@ describe('a bucket that fails', () => {
     await (await Store.open(folder)).close()
     const store = await Store.open(folder, { bucket: { url: refusing } })
     await store.append(EVENT)
-    expect(await warningsOf('TETRALOG_BUCKET', () => store.close())).toContainEqual(
+    expect(await warningsOf('BUCKET_FAILING', () => store.close())).toContainEqual(
       expect.stringContaining('closed before its last writes'),
     )
     const signal = AbortSignal.timeout(100)
@@ -179,7 +178,7 @@ describe('a bucket that fails', () => {
 })
 
 describe('a prefix has one writer', () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
 
   test('another store and a stale copy are refused, and displace nobody', {
     tags: 'slow',
@@ -286,7 +285,7 @@ describe('a prefix has one writer', () => {
     bucket.expireLease()
     await bucket.open()
     await first.append(EVENT)
-    expect(await warningsOf('TETRALOG_BUCKET', () => first.close())).toContainEqual(
+    expect(await warningsOf('BUCKET_FAILING', () => first.close())).toContainEqual(
       expect.stringContaining('Keep the directory'),
     )
   })
@@ -313,7 +312,7 @@ describe('a prefix has one writer', () => {
   test('an older disk of a node does not reuse the objects of its twin, whose files have other bytes', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const [journal, bucket, folder] = [new MemoryJournal(), new FolderBucket(), temporaryFolder()]
     const session = async (where: string, values: number[]) => {
       const store = await bucket.open({ journal: journal.way() }, where)

@@ -332,10 +332,10 @@ describe('a rule of one node', () => {
 })
 
 describe.runIf(IS_LINUX)('clocks', () => {
-  test('a node whose clock is ahead hides nothing by age, from its opening on, and warns', {
+  test('a node whose clock is ahead hides nothing by age, from its opening on, and says so', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_CLOCK_OFF')
+    allowWarnings('CLOCK_OFF')
     const { journal, a, b } = await twoNodes()
     const folder = temporaryFolder()
     await a.store.append(eventsOf('e', 3))
@@ -346,14 +346,16 @@ describe.runIf(IS_LINUX)('clocks', () => {
     await sleep(2000)
     await eventually(async () => {
       for (const { store } of [a, b]) await clusterOf(store).report()
-      expect(await child.run('return warnings')).toMatchObject([{ code: 'TETRALOG_CLOCK_OFF' }])
+      expect(await child.run('return store.problems()')).toContainEqual(
+        expect.objectContaining({ code: 'CLOCK_OFF' }),
+      )
     })
     await a.store.sync()
     expect(await a.store.all().count()).toBe(3)
   })
 
   test('a node whose clock is ahead fires no timer early', { tags: 'slow' }, async () => {
-    allowWarnings('TETRALOG_CLOCK_OFF')
+    allowWarnings('CLOCK_OFF')
     const { journal, a, b } = await twoNodes()
     const child = await childNode(journal.way(), { env: clockAhead(60 * DAY_S) })
     const timers = [-1000, DAY_S * 1000].map((ms) => ({
@@ -375,17 +377,17 @@ describe.runIf(IS_LINUX)('clocks', () => {
     const journal = new MemoryJournal()
     const child = await childNode(journal.way(), { env: clockAhead(-3600) })
     await child.run('await store.close()')
-    expect(await warningsOf('TETRALOG_CLOCK_OFF', () => nodeOf(journal))).toEqual([])
+    expect(await warningsOf('CLOCK_OFF', () => nodeOf(journal))).toEqual([])
   })
 
   test('nor does that of one that was killed then', async () => {
     const journal = new MemoryJournal()
     await (await childNode(journal.way(), { env: clockAhead(-3600) })).kill()
-    expect(await warningsOf('TETRALOG_CLOCK_OFF', () => nodeOf(journal))).toEqual([])
+    expect(await warningsOf('CLOCK_OFF', () => nodeOf(journal))).toEqual([])
   })
 
   test('recorded times never go back, whichever node writes', async () => {
-    allowWarnings('TETRALOG_CLOCK_OFF')
+    allowWarnings('CLOCK_OFF')
     const journal = new MemoryJournal()
     const { store } = await nodeOf(journal)
     const child = await childNode(journal.way(), { env: clockAhead(-3600) })

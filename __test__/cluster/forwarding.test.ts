@@ -5,7 +5,7 @@ import type { Store } from '../../index.js'
 import type { Passage } from '../helpers/relay.js'
 import { openStore } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
-import { allowWarnings, OUTAGE_WARNINGS, warningsOf } from '../helpers/warnings.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { eventually, TOKENS } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
@@ -144,28 +144,26 @@ test('the limit on payloads is that of the node which is called', { tags: 'slow'
   await expect(b.store.append(event)).rejects.toMatchObject({ code: 'ERR_LIMIT_EXCEEDED' })
 })
 
-test('a token without the right admin gives one warning, and the node puts its appends itself', async () => {
+test('a token without the right admin is listed while that node runs, and this one puts its appends itself', {
+  tags: 'slow',
+}, async () => {
   const journal = new MemoryJournal()
   const a = await linkedNode(journal)
   const { store } = await nodeOf(journal, {
     link: { url: (await relayTo(undefined)).url, token: TOKENS.append },
   })
   keepWriting(a.store)
-  const warnings = await warningsOf('TETRALOG_NODE_LINK', async () => {
-    let hasWarned = false
-    const listen = ({ code }: NodeJS.ErrnoException): void => {
-      hasWarned ||= code === 'TETRALOG_NODE_LINK'
-    }
-    process.on('warning', listen)
-    onTestFinished(() => void process.off('warning', listen))
-    // A slow connection is given up before the refusal comes, and is made again later.
-    for (let n = 0; n < 3 || !hasWarned; n++) {
-      await a.store.append(EVENT)
-      await store.sync()
-      await store.append(EVENT)
-    }
-  })
-  expect(warnings).toEqual([expect.stringContaining(a.proxy.url)])
+  allowWarnings('NODE_LINK')
+  const listed = async () => (await store.problems()).filter(({ code }) => code === 'NODE_LINK')
+  // A slow connection is given up before the refusal comes, and is made again later.
+  for (let n = 0; n < 3 || (await listed()).length === 0; n++) {
+    await a.store.append(EVENT)
+    await store.sync()
+    await store.append(EVENT)
+  }
+  expect(await listed()).toMatchObject([{ message: expect.stringContaining(a.proxy.url) }])
+  await a.store.close()
+  await expect.poll(listed, { timeout: 30_000 }).toEqual([])
 })
 
 test('openings that share the directory of a node write through it, and go on when the first closes', async () => {

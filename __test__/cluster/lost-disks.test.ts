@@ -21,7 +21,7 @@ import { startServe } from '../server/serve-process.js'
 import { bearer, eventually, TOKENS } from '../server/servers.js'
 import { expectEqual } from './nodes.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE')
+allowWarnings('JOURNAL_UNSAFE')
 
 const testTimeout = 240_000 * SCALE
 vi.setConfig({ testTimeout })

@@ -46,7 +46,7 @@ test.each([
   ['was killed in the same directory', () => ({})],
 ])('a node starts if the one of an earlier release %s', async (_, report) => {
   // A report that is written now, and dated earlier, looks like a wrong clock.
-  allowWarnings('TETRALOG_CLOCK_OFF')
+  allowWarnings('CLOCK_OFF')
   const { journal, folder } = await afterOlderReport(report())
   const { store } = await nodeOf(journal, { folder })
   expect(await store.append(EVENT)).toMatchObject({ position: 1 })

@@ -26,7 +26,7 @@ import {
   putNext,
 } from './contract.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE')
+allowWarnings('JOURNAL_UNSAFE')
 
 test.each<[unknown, string]>([
   ['nats://u:secret@h', 'settings'],
@@ -95,7 +95,7 @@ describe.skipIf(!hasNats)('a journal in NATS (needs nats-server)', () => {
     const name = newName()
     const config = { name: `tetralog-${name}`, subjects: [`tetralog.${name}.items`], max_age: 1e12 }
     await managing(({ streams }) => streams.add(config))
-    const warnings = await warningsOf('TETRALOG_JOURNAL_UNSAFE', async () =>
+    const warnings = await warningsOf('JOURNAL_UNSAFE', async () =>
       (await fill(open(name), 1)).last(),
     )
     expect(warnings.filter((text) => !text.includes('sync_interval'))).toEqual([

@@ -17,7 +17,7 @@ import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { fill, HASTY, hash, itemOf, kept, newName, numbers, putNext } from './contract.js'
 
-allowWarnings(...OUTAGE_WARNINGS, 'TETRALOG_JOURNAL_UNSAFE')
+allowWarnings(...OUTAGE_WARNINGS, 'JOURNAL_UNSAFE')
 
 interface Started {
   readonly port: number

@@ -28,7 +28,7 @@ import {
   putNext,
 } from './contract.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE')
+allowWarnings('JOURNAL_UNSAFE')
 
 test.each<[unknown, string]>([
   [undefined, 'settings'],
@@ -69,7 +69,7 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     remove: () => postgres.query('DROP TABLE tetralog_journal'),
   })
 
-  const unsafe = (work: () => Promise<unknown>) => warningsOf('TETRALOG_JOURNAL_UNSAFE', work)
+  const unsafe = (work: () => Promise<unknown>) => warningsOf('JOURNAL_UNSAFE', work)
   const standbys = async (value: string) => {
     await postgres.query(`ALTER SYSTEM SET synchronous_standby_names = '${value}'`)
     await postgres.query('SELECT pg_reload_conf()')

@@ -164,7 +164,7 @@ describe.runIf(canMount)('on a full disk', () => {
   })
 
   test('a store with a bucket makes room', { tags: 'slow' }, async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     const { store, batches } = await fullStore({ bucket: { url: `file:${temporaryFolder()}` } })
     await store.delete(OLD)
     await store.compact()

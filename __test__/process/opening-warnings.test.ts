@@ -159,7 +159,9 @@ describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on t
     return path
   }
 
-  test('the only copy of a durable store warns once, in production', { tags: 'slow' }, async () => {
+  test('the only copy of a durable store is a problem, in production', {
+    tags: 'slow',
+  }, async () => {
     const { stdout } = await run(
       `const [, folder, bucket] = process.argv
       process.on('warning', ({ code, message }) => console.log(code, message))
@@ -170,16 +172,20 @@ describe.runIf(existsSync(TMPFS) && statfsSync(TMPFS).type === 0x01021994)('on t
       await open('test', { readOnly: true })
       await open('cache', { durability: 'none' })
       await open('uploaded', { bucket: { url: 'file:' + bucket } })
-      await open('first')
-      await open('second')`,
+      const store = await Store.open(folder + '/first', { segmentMaxBytes: 1 << 20 })
+      console.log((await store.problems()).map(({ code }) => code).join())
+      await store.close()`,
       [folder(), temporaryFolder()],
     )
-    expect(stdout).toMatch(/^TETRALOG_EPHEMERAL .*first is on tmpfs.*\n$/)
+    expect(stdout.trim().split('\n').sort()).toEqual([
+      'EPHEMERAL',
+      expect.stringMatching(/^TETRALOG_PROBLEM EPHEMERAL: .*first is on tmpfs/),
+    ])
   })
 
   test.each([
     ['127.0.0.1', []],
-    ['0.0.0.0', [{ code: 'TETRALOG_EPHEMERAL' }]],
+    ['0.0.0.0', [{ code: 'TETRALOG_PROBLEM', message: expect.stringMatching(/^EPHEMERAL: /) }]],
   ])('a server on %s logs %j', { tags: 'slow' }, async (host, warnings) => {
     const flags = `--create --insecure --port 0 --host ${host} --tokens`.split(' ')
     const server = startServe([folder(), ...flags, tokensFile()])

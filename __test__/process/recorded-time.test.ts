@@ -24,6 +24,7 @@ const PROGRAM = `
   for (let i = 0; i < 3; i++) await store.append({ entity: 'sensor', fact: 'measured' })
   store.appendSync({ entity: 'sensor', fact: 'measured' })
   const event = await store.latest('sensor')
+  const codes = (await store.problems()).map(({ code }) => code)
   await store.close()
   const again = await Store.open(process.argv[1])
   await again.append({ entity: 'sensor', fact: 'measured' })
@@ -34,11 +35,11 @@ const PROGRAM = `
     id: Number.parseInt(event.id.replaceAll('-', '').slice(0, 12), 16),
   }
   const minutes = Object.entries(times).map(([name, ms]) => [name, Math.round((ms - Date.now()) / 60_000)])
-  console.log(JSON.stringify({ minutes: Object.fromEntries(minutes), warnings }))
+  console.log(JSON.stringify({ minutes: Object.fromEntries(minutes), warnings, codes }))
 `
 
 test.runIf(process.platform === 'linux')(
-  'when the clock was ahead and is right again, clocks and ids are too, and the process warns once about recordedAt',
+  'when the clock was ahead and is right again, clocks and ids are too, and each opening lists recordedAt as a problem',
   async () => {
     const folder = temporaryFolder()
     writeFileSync(join(folder, 'ahead.c'), AHEAD)
@@ -52,10 +53,11 @@ test.runIf(process.platform === 'linux')(
 
     const ended = await run(PROGRAM, [data])
     expect(ended.code).toBe(0)
-    const { minutes, warnings } = JSON.parse(ended.stdout)
+    const { minutes, warnings, codes } = JSON.parse(ended.stdout)
     expect(minutes).toEqual({ recordedAt: 120, clock: 0, id: 0 })
-    expect(warnings).toHaveLength(1)
-    expect(warnings[0]).toMatchObject({ name: 'TetralogWarning', code: 'TETRALOG_RECORDED_AHEAD' })
+    expect(codes).toEqual(['RECORDED_AHEAD'])
+    expect(warnings).toHaveLength(2)
+    expect(warnings[0]).toMatchObject({ name: 'TetralogWarning', code: 'TETRALOG_PROBLEM' })
     expect(warnings[0].message).toContain(data)
   },
 )

@@ -223,6 +223,6 @@ describe.runIf(process.getuid?.() === 0)('as root', () => {
     chownSync(file, SERVICE, SERVICE)
     await store.export(file)
     expect(owner(file)).toBe(SERVICE)
-    expect(await warningsOf('TETRALOG_FOREIGN_FILE', () => store.close())).toEqual([])
+    expect(await warningsOf('FOREIGN_FILE', () => store.close())).toEqual([])
   })
 })

@@ -21,7 +21,7 @@ import { counter, filtersFor, rowPerEvent } from './application.mjs'
 import { expectToContinue } from './continuing.js'
 import { Fixture, releasesWith, slowUnlessNewest } from './fixtures.js'
 
-allowWarnings('TETRALOG_JOURNAL_UNSAFE')
+allowWarnings('JOURNAL_UNSAFE')
 
 let postgres: Postgres
 

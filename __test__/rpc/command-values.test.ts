@@ -75,7 +75,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
       },
     }
     const count = () => own.execute(fold, 'a', () => ({ fact: 'counted' }))
-    const warning = nextWarning('TETRALOG_NO_SNAPSHOT')
+    const warning = nextWarning('NO_SNAPSHOT')
     await Promise.all(Array.from({ length: 8 }, count))
     expect(await warning).toContain("the getter 'twice'")
     await other.sync()

@@ -178,14 +178,12 @@ describe('the file of tokens', () => {
   })
 
   test.each(['', '# nobody\n'])('warns of %j', async (content) => {
-    const warnings = await warningsOf('TETRALOG_SERVER_FILE', () =>
-      served({ tokens: fileOf(content) }),
-    )
+    const warnings = await warningsOf('SERVER_FILE', () => served({ tokens: fileOf(content) }))
     expect(warnings).toEqual([expect.stringContaining('no token')])
   })
 
   test('is read again, and a token that is taken out loses its streams', async () => {
-    allowWarnings('TETRALOG_SERVER_FILE')
+    allowWarnings('SERVER_FILE')
     const warnings = vi.fn()
     process.on('warning', warnings)
     onTestFinished(() => void process.off('warning', warnings))
@@ -209,6 +207,9 @@ describe('the file of tokens', () => {
     await eventually(() => expect(warnings).toHaveBeenCalledTimes(2))
     expect(warnings.mock.calls[0]?.[0].message).toContain('line 2')
     expect(await rightOf(added)).toBe('read')
+    expect(await store.problems()).toMatchObject([{ code: 'SERVER_FILE' }, { code: 'SERVER_FILE' }])
+    replaceFile(tokens, `read ${added}`)
+    await eventually(async () => expect(await store.problems()).toEqual([]))
   })
 
   test.each([

@@ -223,7 +223,7 @@ describe.skipIf(!hasOpenssl)('client certificates', () => {
   test('let a node forward its appends, and one with a foreign certificate warns', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('TETRALOG_NODE_LINK')
+    allowWarnings('NODE_LINK')
     const { tls, ca, own, foreign } = setUp()
     const journal = new MemoryJournal()
     const start = async (pair: Files) => {

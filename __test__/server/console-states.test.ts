@@ -78,7 +78,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   })
 
   test('a vault without a bucket is an alarm if the store has one', async () => {
-    allowWarnings('TETRALOG_BUCKET')
+    allowWarnings('BUCKET_FAILING')
     await using store = (await encryptingStore({ bucket: bucket() })).store
     const page = await overviewOf(store)
     expect(await page.locator('.backups .bad').textContent()).toBe('no bucket')

@@ -122,7 +122,7 @@ test.each(Object.entries(PROVIDERS))(
       ])
         expect(await sessionOf({ ...claims, ...other })).toEqual(REFUSED)
     }
-    expect(logged?.()).not.toContain('TETRALOG_SERVER_FILE')
+    expect(logged?.()).not.toContain('SERVER_FILE')
   },
 )
 

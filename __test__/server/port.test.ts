@@ -95,20 +95,22 @@ describe.skipIf(!hasOpenssl)('TLS, with certificates that openssl makes,', () =>
   })
 
   test('takes a new certificate, and keeps the old one while the key does not fit', async () => {
-    allowWarnings('TETRALOG_SERVER_FILE')
+    allowWarnings('SERVER_FILE')
     const [tls, next] = [certificate(), certificate()]
     const [old, renewed] = [readFileSync(tls.cert), readFileSync(next.cert)]
-    const { url } = await served({ tls })
-    const warned = once(process, 'warning')
+    const { url, store } = await served({ tls })
     replaceFile(tls.cert, renewed)
-    expect((await warned)[0].code).toBe('TETRALOG_SERVER_FILE')
+    await eventually(async () =>
+      expect(await store.problems()).toMatchObject([{ code: 'SERVER_FILE' }]),
+    )
     expect(await statusOf(url, old)).toBe(200)
     replaceFile(tls.key, readFileSync(next.key))
     await eventually(async () => expect(await statusOf(url, renewed)).toBe(200))
+    expect(await store.problems()).toEqual([])
   })
 
   test('does not take a key of another type than the certificate', async () => {
-    allowWarnings('TETRALOG_SERVER_FILE')
+    allowWarnings('SERVER_FILE')
     const tls = certificate()
     const { url } = await served({ tls })
     const warned = once(process, 'warning')
@@ -118,7 +120,7 @@ describe.skipIf(!hasOpenssl)('TLS, with certificates that openssl makes,', () =>
   })
 
   test('warns of a certificate that has expired, at the start or later', async () => {
-    allowWarnings('TETRALOG_SERVER_FILE')
+    allowWarnings('SERVER_FILE')
     const tls = certificate()
     const running = await served({ tls })
     const warned = once(process, 'warning')
@@ -126,7 +128,7 @@ describe.skipIf(!hasOpenssl)('TLS, with certificates that openssl makes,', () =>
     try {
       expect((await warned)[0].message).toContain('expired at')
       await running.close()
-      expect(await warningsOf('TETRALOG_SERVER_FILE', () => served({ tls }))).toHaveLength(1)
+      expect(await warningsOf('SERVER_FILE', () => served({ tls }))).toHaveLength(1)
     } finally {
       vi.mocked(dateNow).mockReset()
     }

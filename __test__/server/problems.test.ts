@@ -120,7 +120,7 @@ test.skipIf(process.platform === 'win32')(
 )
 
 test('a bucket is listed during its outage, and while the writer lacks it', async () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const [folder, bucket] = [temporaryFolder(), new FolderBucket()]
   const store = await openStore(folder, { bucket: { url: bucket.url, intervalMs: 20 } })
   await store.upload()

@@ -13,7 +13,7 @@ vi.setConfig({ testTimeout: 90_000 })
 const withSecret = (more?: object) => served({ jwt: { secret: fileWith(SECRET) }, ...more })
 const rightOf = async ({ call }: Served, token: string) =>
   (await call('/session', { headers: bearer(token) })).json.right
-const warningsWhile = (work: () => Promise<unknown>) => warningsOf('TETRALOG_SERVER_FILE', work)
+const warningsWhile = (work: () => Promise<unknown>) => warningsOf('SERVER_FILE', work)
 
 describe('the token file', () => {
   const ID = '0190163d-8694-739b-aea5-966c26f8ad91'

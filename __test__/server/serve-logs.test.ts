@@ -79,7 +79,9 @@ test('serve logs refusals, deletions, warnings and requests, without payloads, n
     { kind: 'delete', id, events: 1, by: 'some name' },
     { kind: 'undelete', id },
   ])
-  expect(logs('warning')).toMatchObject([{ code: 'TETRALOG_SERVER_FILE' }])
+  expect(logs('warning')).toMatchObject([
+    { code: 'TETRALOG_PROBLEM', message: expect.stringMatching(/^SERVER_FILE: /) },
+  ])
   for (const secret of ['hush', token, ...Object.values(TOKENS)])
     expect(stderr).not.toContain(secret)
 }, 60_000)

@@ -312,13 +312,13 @@ describe('with an identity provider', () => {
     ['sends too much', (response) => response.end(' '.repeat(2 << 20))],
     ['redirects', (response) => response.writeHead(302, { location: '/keys' }).end()],
   ])('while it %s, known keys go on working, and others are not let in', async (_, fault) => {
-    allowWarnings('TETRALOG_SERVER_FILE')
+    allowWarnings('SERVER_FILE')
     const [known, next] = [providerKey(), providerKey()]
     const issuer = await testIssuer(known)
     const server = await served({ jwt: issuer.jwt, limits: { ...limits, keySetTimeoutMs: 500 } })
     await eventually(async () => expect(await statusFor(server, known.sign())).toBe(200))
     issuer.fault = fault
-    const warnings = await warningsOf('TETRALOG_SERVER_FILE', async () => {
+    const warnings = await warningsOf('SERVER_FILE', async () => {
       const answers = [next, known].map(({ sign }) => statusFor(server, sign()))
       expect(await Promise.all(answers)).toEqual([503, 200])
       expect(await statusFor(server, known.sign())).toBe(200)

@@ -39,10 +39,8 @@ type History = ReturnType<typeof historyOf>
 export const EXPECTED_WARNINGS = [
   ...OUTAGE_WARNINGS,
   ...LOGGED_LATER,
-  'TETRALOG_CLOCK_OFF',
-  'TETRALOG_RECORDED_AHEAD',
-  // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
-  'TETRALOG_BUCKET',
+  'CLOCK_OFF',
+  'RECORDED_AHEAD',
 ]
 
 const stepsBefore = ({ steps }: History, member: 'begunAt' | 'endedAt', time: number): number =>

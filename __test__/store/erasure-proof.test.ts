@@ -173,7 +173,7 @@ describe.each([
 })
 
 describe('a bucket', { tags: 'slow' }, () => {
-  allowWarnings('TETRALOG_BUCKET')
+  allowWarnings('BUCKET_FAILING')
   const bucketIn = (folder: string) => ({ url: pathToFileURL(join(folder, 'bucket')).href })
 
   async function withPlaintext() {

@@ -235,7 +235,7 @@ describe('a frozen object in the state of a named fold', () => {
 
   test('keeps its identity, because that state is not saved', async () => {
     const fold = saving('constant', () => ({ status: PAID }))
-    const warnings = await warningsOf('TETRALOG_NO_SNAPSHOT', () => store.load(fold, 'a'))
+    const warnings = await warningsOf('NO_SNAPSHOT', () => store.load(fold, 'a'))
     expect(warnings).toEqual(once('keep a string'))
     await reopen()
     expect(((await stateOf(fold, 'a')) as { status: object }).status).toBe(PAID)

@@ -297,7 +297,7 @@ test('a projection is still saved after other events were deleted and purged', a
 })
 
 describe('a saved state that may be another one is made anew:', () => {
-  const changed = 'TETRALOG_FOLD_CHANGED'
+  const changed = 'FOLD_CHANGED'
 
   test('that of a fold with the same name and other functions', async () => {
     const versions = {
@@ -369,7 +369,7 @@ describe('a state that a copy would change', () => {
   })
 
   test('is made anew, also if the instance of a class is deep in a later one', async () => {
-    allowWarnings('TETRALOG_NO_SNAPSHOT')
+    allowWarnings('NO_SNAPSHOT')
     const carts: Fold<{ lines: unknown[] }> = {
       name: 'carts',
       revision: 1,
@@ -384,13 +384,8 @@ describe('a state that a copy would change', () => {
     }
   })
 
-  test('is never saved, and a warning says so once', async () => {
-    allowWarnings('TETRALOG_NO_SNAPSHOT')
-    const warnings: string[] = []
-    const listen = (warning: Error & { code?: string }) => {
-      if (warning.code === 'TETRALOG_NO_SNAPSHOT') warnings.push(warning.message)
-    }
-    process.on('warning', listen)
+  test('is never saved, and problems() says so', async () => {
+    allowWarnings('NO_SNAPSHOT')
     const sums: Fold<{ last?: Money }> = {
       name: 'sums',
       revision: 1,
@@ -405,8 +400,6 @@ describe('a state that a copy would change', () => {
       const { state } = await store.load(sums, 'a')
       expect(state.last).toBeInstanceOf(Money)
     }
-    await new Promise(setImmediate)
-    process.off('warning', listen)
-    expect(warnings).toEqual([expect.stringContaining("fold 'sums'")])
+    expect(await store.problems()).toMatchObject([{ code: 'NO_SNAPSHOT', name: 'sums' }])
   })
 })

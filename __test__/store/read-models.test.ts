@@ -110,7 +110,7 @@ describe('a rule waits, and problems() says why,', () => {
   const waits = () => store.retention.set(last).then(() => holdMessages(store))
 
   test('while a state cannot be saved', async () => {
-    allowWarnings('TETRALOG_NO_SNAPSHOT')
+    allowWarnings('NO_SNAPSHOT')
     class Money {
       cents = 1
     }

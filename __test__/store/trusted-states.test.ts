@@ -225,7 +225,7 @@ describe.each([
   })
 
   test('leaves a state that any build uses, and a fold without a revision too', async () => {
-    allowWarnings('TETRALOG_FOLD_CHANGED')
+    allowWarnings('FOLD_CHANGED')
     await stateOf(build)
     await reopen()
     await store.retention.set(rule)

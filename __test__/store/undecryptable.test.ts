@@ -28,7 +28,7 @@ async function appendForeign(store: Store, subject: string): Promise<void> {
 }
 
 const warnsOnce = async (run: () => unknown) =>
-  expect(await warningsOf('TETRALOG_EVENT_UNDECRYPTABLE', run)).toEqual([
+  expect(await warningsOf('EVENT_UNDECRYPTABLE', run)).toEqual([
     expect.stringContaining('position 1,'),
   ])
 
@@ -51,7 +51,7 @@ describe.each([
       expect([await projection.upTo(), projection.missed]).toEqual([3, 1])
     })
     const projection = store.project(sum, {})
-    await warnsOnce(() => projection.upTo())
+    await projection.upTo()
     await store.erase('bob')
     expect([await projection.upTo(), projection.missed]).toEqual([1, 1])
     await projection.close()
@@ -106,12 +106,19 @@ describe.each([
 
   test("is left out of its subject's export", async () => {
     const [store, file] = [await filled(), join(temporaryFolder(), 'out.ndjson')]
-    await warnsOnce(async () =>
-      expect(await store.export(file, { subject })).toEqual({
-        events: Number(subject === 'ada'),
-        skipped: 1,
-      }),
-    )
+    expect(await store.export(file, { subject })).toEqual({
+      events: Number(subject === 'ada'),
+      skipped: 1,
+    })
+  })
+
+  test('is listed until it is deleted', { tags: 'slow' }, async () => {
+    const store = await filled()
+    await using projection = store.project(sum, {})
+    await warnsOnce(() => projection.upTo())
+    expect(await store.problems()).toMatchObject([{ code: 'EVENT_UNDECRYPTABLE' }])
+    await store.delete('bad')
+    await eventually(async () => expect(await store.problems()).toEqual([]))
   })
 })
 

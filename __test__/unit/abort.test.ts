@@ -4,6 +4,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, onTestFinished, test } from 'vitest'
+import { Conditions } from '../../src/base/conditions.js'
 import { aborted } from '../../src/base/loop/abort.js'
 import { Peers } from '../../src/cluster/peers.js'
 
@@ -31,7 +32,9 @@ test('the timeout for connecting to a frozen node survives a garbage collection'
   const url = new URL(`http://127.0.0.1:${(frozen.address() as AddressInfo).port}`)
   const settings = { url, token: undefined, ca: undefined, cert: undefined, key: undefined }
   // The dialer's own timeout is ten times as long, and gives ERR_UNREACHABLE.
-  await expect(new Peers(settings, () => '').connect(url.href)).rejects.toMatchObject({
+  await expect(
+    new Peers(settings, new Conditions(), () => '').connect(url.href),
+  ).rejects.toMatchObject({
     name: 'TimeoutError',
   })
 })

@@ -86,6 +86,6 @@ export type Orders = typeof orders
 
 // Each new journal on an old NATS would warn that the server does not sync, which the tables say once.
 process.removeAllListeners('warning').on('warning', (warning: NodeJS.ErrnoException) => {
-  if (warning.code !== 'TETRALOG_JOURNAL_UNSAFE') console.error(warning.message)
+  if (!warning.message.startsWith('JOURNAL_UNSAFE')) console.error(warning.message)
 })
 obey(orders)

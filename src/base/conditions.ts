@@ -50,6 +50,9 @@ export const thread = { isOfStore: false }
 
 export const thisProcess = (): string => `process ${pid} on ${hostname()}`
 
+/** The key under which a journal from another of the package's bundles has its conditions. */
+export const JOURNAL_CONDITIONS = Symbol.for('tetralog.conditions')
+
 export class Conditions {
   #source: string | undefined
   #count = 0
@@ -71,7 +74,7 @@ export class Conditions {
     if (!this.has(key) && this.#countOf(problem.code) >= MAX_CONDITIONS) return
     const before = this.#entries.get(key)?.condition
     const id = before?.id ?? `${this.source}/${++this.#count}`
-    const entry = this.#set(key, problem, id, afterMs)
+    const entry = this.#store(key, problem, id, afterMs)
     if (entry.condition.isDue) clearTimeout(entry.timer)
     else entry.timer ??= setTimeout(() => this.raise(key, entry.condition), afterMs).unref()
     if (!isSame(before, entry.condition)) this.#changed()
@@ -83,6 +86,12 @@ export class Conditions {
     clearTimeout(entry.timer)
     this.#entries.delete(key)
     this.#changed()
+  }
+
+  /** Raises a problem, or ends it if it is undefined. */
+  set(key: unknown, problem: Finding | undefined): void {
+    if (problem === undefined) this.end(key)
+    else this.raise(key, problem)
   }
 
   has(key: unknown): boolean {
@@ -98,7 +107,7 @@ export class Conditions {
       while (ids.has(id)) id += '+'
       ids.add(id)
       const before = this.#entries.get(id)?.condition
-      if (!isSame(before, this.#set(id, problem, id, afterMs, scope).condition)) hasChanged = true
+      if (!isSame(before, this.#store(id, problem, id, afterMs, scope).condition)) hasChanged = true
     }
     for (const [key, { condition }] of this.#entries)
       if (condition.scope === scope && !ids.has(key)) hasChanged = this.#entries.delete(key)
@@ -151,7 +160,7 @@ export class Conditions {
     return [...this.#entries.values()].filter(({ condition }) => condition.code === code).length
   }
 
-  #set(key: unknown, problem: Finding, id: string, afterMs: number, scope?: CheckScope): Entry {
+  #store(key: unknown, problem: Finding, id: string, afterMs: number, scope?: CheckScope): Entry {
     const { code, name, message, brief } = problem
     const earlier = this.#entries.get(key)
     const since = earlier?.since ?? now()
@@ -186,6 +195,18 @@ export class Conditions {
       if (!this.#logged.has(id) && !this.#isClosed)
         warn('TETRALOG_PROBLEM_ENDED', `${code} has ended. It was: ${printable(brief)}`)
   }
+}
+
+/** Logs a problem that a store leaves behind when it closes, and so cannot list. */
+export function logLeftBehind(problem: Problem): void {
+  new Conditions().raise(problem, problem)
+}
+
+/** Logs a problem that opening has resolved before there was a store to list it. */
+export function logResolved(problem: Problem): void {
+  const conditions = new Conditions()
+  conditions.raise(problem, problem)
+  conditions.end(problem)
 }
 
 const isSame = (one: Condition | undefined, other: Condition): boolean =>

@@ -10,7 +10,6 @@ import { scheduler } from 'node:timers/promises'
 export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { clearInterval, clearTimeout, setInterval, setTimeout } = timers
 export const now: () => number = performance.now.bind(performance)
-export const { timeOrigin } = performance
 export const { now: dateNow } = Date
 export const { env, pid, platform } = process
 export const getBuiltinModule: typeof process.getBuiltinModule = process.getBuiltinModule

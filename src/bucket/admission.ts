@@ -179,8 +179,8 @@ export class PrefixCheck {
     return digest !== digestOf(head.point) && head.manifest.handovers?.includes(digest) === true
   }
 
-  /** Returns a warning for the operator of an admitted directory, if there is one. */
-  warning(): string | undefined {
+  /** Returns what is wrong with the prefix until an admitted directory has uploaded to it, if anything is. */
+  problem(): string | undefined {
     const { head, point } = this
     if (this.#isDamaged || (head?.point !== point && (head || this.#isRecorded)))
       return `The newest objects in ${this.#label} are missing or damaged, so the store uploads its files again. Make sure that no lifecycle rule deletes objects there.`

@@ -1,9 +1,11 @@
 // Dates restore points, by the server's clock if its responses have a date, and otherwise by this machine's. When a
 // machine's clock jumps, the time before or after may be the wrong one, so each point records the jumps that were
 // noticed. See docs/internals/bucket.md.
+
 import { dateNow, now } from '../base/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { MAX_PEAKS, type Point } from './format.js'
+import type { SetProblem } from './problems.js'
 
 const DAY_MS = 86_400_000
 /** Clocks that differ by less than this count as equal. */
@@ -57,7 +59,7 @@ export class HistoryClock {
   jumps = 0
   readonly #bucket: Bucket
   readonly #historyMs: number
-  readonly #warn: (message: string) => void
+  readonly #setProblem: SetProblem
   #last: PointTime | undefined
   #readAt: number | undefined
 
@@ -65,12 +67,12 @@ export class HistoryClock {
     bucket: Bucket,
     last: PointTime | undefined,
     historyMs: number,
-    warn: (message: string) => void,
+    setProblem: SetProblem,
   ) {
     this.#bucket = bucket
     this.#last = last
     this.#historyMs = historyMs
-    this.#warn = warn
+    this.#setProblem = setProblem
   }
 
   /** Returns the time of a new restore point, whose newest event was recorded at `recordedAt`. */
@@ -88,22 +90,22 @@ export class HistoryClock {
     const peaks = isTrusted ? [] : [...known, before].filter((peak) => peak > at).slice(-MAX_PEAKS)
     if (isBack || peaks.length !== known.length) this.jumps++
     if (isBack && !isTrusted)
-      this.#warnOf(
+      this.#report(
         time,
         before,
         'If it is slow, correct it: a restore by time leaves out the points made meanwhile.',
       )
-    if (isAhead && jump >= this.#historyMs)
-      this.#warnOf(time, before, 'In case it is wrong, the restore points have aged by only a day.')
+    else if (isAhead && jump >= this.#historyMs)
+      this.#report(time, before, 'In case it is wrong, the restore points have aged by only a day.')
+    else this.#setProblem('clock', undefined)
     this.#readAt = readAt
     this.#last = { at, ...(skipped !== 0 && { skipped }), ...(peaks.length > 0 && { peaks }) }
     return latest > at ? { ...this.#last, latest } : this.#last
   }
 
-  #warnOf(time: number, before: number, advice: string): void {
+  #report(time: number, before: number, advice: string): void {
     const [shown, last] = [time, before].map((one) => new Date(one).toISOString())
-    this.#warn(
-      `This machine's clock shows ${shown}, but the last restore point in ${this.#bucket.label} is of ${last}. ${advice}`,
-    )
+    const message = `This machine's clock shows ${shown}, but the last restore point in ${this.#bucket.label} is of ${last}. ${advice}`
+    this.#setProblem('clock', { code: 'CLOCK_OFF', message })
   }
 }

@@ -1,5 +1,6 @@
 // A tenure is the period in which a writer holds one lease. It starts by taking over the history in the bucket, and
 // then continues that history with manifests and increments.
+
 import { fromNative, hasCode } from '../base/errors.js'
 import { invariant } from '../base/invariant.js'
 import { dateNow, now } from '../base/platform.js'
@@ -30,6 +31,7 @@ import {
   type LeaseWaitOptions,
 } from './lease.js'
 import { OffloadBatch } from './offloading.js'
+import { bucketProblem, type SetProblem } from './problems.js'
 import { type GivenSettings, laterSettings, settingsAfter } from './recorded-settings.js'
 import type { Moment } from './source.js'
 import type { UploadStatus } from './status.js'
@@ -61,7 +63,7 @@ export interface WriterCandidate extends LeaseWaitOptions, PrefixClaim {
   /** The `purgedMark` for the first manifest, if the prefix has no history yet. */
   readonly firstMark: string | undefined
   pin(): Promise<Moment>
-  warn(message: string): void
+  readonly setProblem: SetProblem
   /** Called if another directory has held the last lease. */
   onOtherWriter(): void
   /** Called after each attempt to delete garbage, with the error if there was one. */
@@ -103,7 +105,7 @@ export class Tenure {
   #comparedAt = 0
   /** The key of an object that was found to be missing. It is set until a manifest lists the replacement. */
   #missingKey: string | undefined
-  /** The key of a missing object that has been uploaded again. A warning is given once the lease is confirmed. */
+  /** The key of a missing object that has been uploaded again. It is reported once the lease is confirmed. */
   #repairedKey: string | undefined
   #purgedMark: string | undefined
   #deferred: DeferredPurge | undefined
@@ -116,7 +118,7 @@ export class Tenure {
     candidate: WriterCandidate,
     { head, point, handovers }: PrefixCheck,
   ) {
-    const { given, holder, times, warn, onCollection, firstMark } = candidate
+    const { given, holder, times, setProblem, onCollection, firstMark } = candidate
     const { settings: ofBucket, directory } = head?.manifest ?? {}
     const wasWriter = directory === holder.directory
     this.adoptedSettings = laterSettings(candidate.recordedSettings, ofBucket, wasWriter)
@@ -127,7 +129,7 @@ export class Tenure {
     this.#historyMs = historyMs ?? Number.POSITIVE_INFINITY
     this.lease = lease
     this.increments = new Increments(bucket, lease.id, this.signal)
-    this.clock = new HistoryClock(bucket, point, this.#historyMs, warn)
+    this.clock = new HistoryClock(bucket, point, this.#historyMs, setProblem)
     this.adoptedPoint = head?.point
     this.#bucket = bucket
     this.#history = new BucketHistory(bucket, this.signal)
@@ -172,8 +174,8 @@ export class Tenure {
         await admission.throwIfRefused(moment)
         const tenure = new Tenure(bucket, lease, candidate, admission)
         await tenure.#files.adopt(admission.head?.manifest.files ?? [], moment)
-        const warning = admission.warning()
-        if (warning !== undefined) candidate.warn(warning)
+        const problem = admission.problem()
+        if (problem !== undefined) candidate.setProblem('prefix', bucketProblem(problem))
         return tenure
       })
     } catch (error) {
@@ -324,10 +326,13 @@ export class Tenure {
   async confirm(): Promise<void> {
     const key = this.#repairedKey
     await this.lease.confirm(this.signal)
-    if (key === undefined || key !== this.#repairedKey) return
-    this.#repairedKey = undefined
-    const { message } = this.#history.missing(key, 'The store has uploaded its files again.')
-    this.#candidate.warn(message)
+    const { setProblem } = this.#candidate
+    if (key !== undefined && key === this.#repairedKey) {
+      this.#repairedKey = undefined
+      const { message } = this.#history.missing(key, 'The store has uploaded its files again.')
+      setProblem('prefix', bucketProblem(message))
+    }
+    setProblem('prefix', undefined)
   }
 
   /** Confirms the lease after a manifest, and drops the manifests that this one has replaced. */
@@ -345,12 +350,9 @@ export class Tenure {
   }
 
   /** Finds the garbage, and calls `onDone` once it is deleted. Call this only after `confirmManifest()`. */
-  async collect(purge: Purge | undefined, onDone: () => void): Promise<void> {
-    const [historyMs, { warn }] = [this.#historyMs, this.#candidate]
-    const { label, server } = this.#bucket
-    const hasPurged = purge !== undefined && purge.number === this.#lastPurge
+  async collect(onDone: () => void): Promise<void> {
     const clockOffset = Math.min(dateNow() - timeAt(this.#bucket), 0)
-    const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, historyMs)
+    const garbage = await findGarbage(this.#history, this.#newest as KeyedManifest, this.#historyMs)
     void this.collector.delete(garbage).then(() => {
       const keptSince = (garbage.oldestAt ?? 0) + clockOffset
       Object.assign(this.lease.inherited, { collectedAt: dateNow(), keptSince })
@@ -358,10 +360,6 @@ export class Tenure {
         this.#purgedMark = this.#deferred.mark
         this.#deferred = undefined
       }
-      if (hasPurged && server?.keepsVersions)
-        warn(
-          `${label} keeps old versions of deleted objects, so the purged data remains there until those expire. Make sure that a lifecycle rule expires noncurrent versions, or that soft delete is short enough.`,
-        )
       onDone()
     })
   }

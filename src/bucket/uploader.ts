@@ -5,6 +5,7 @@
 //
 // This file has the main loop. Manifests and garbage collection run in the background, unless increments cannot
 // continue without a manifest. See docs/internals/bucket.md.
+
 import { type ErrorData, toData } from '../base/error-data.js'
 import {
   bucketError,
@@ -24,6 +25,7 @@ import type { Bucket } from './backends/bucket.js'
 import { randomId } from './keys.js'
 import { LeaseVanished } from './lease.js'
 import type { OffloadBatch } from './offloading.js'
+import { bucketProblem, type SetProblem } from './problems.js'
 import { Moment, RecordedTime, type SourceEngine } from './source.js'
 import { firstStatus, type UploadStatus } from './status.js'
 import { StatusReporter, type UploaderJob } from './status-reporter.js'
@@ -45,10 +47,10 @@ export interface UploaderSettings
 export interface UploaderHooks {
   report(status: UploadStatus): void
   /** Called repeatedly while the uploader waits for another writer's lease. */
-  onWait(reason: Error, mayBeOwn: boolean): void
+  onWait(mayBeOwn: boolean): void
   /** Called if another directory has held the last lease, before this one has been compared with the bucket. */
   onOtherWriter(): void
-  warn(message: string): void
+  readonly setProblem: SetProblem
   /** Awaited after a moment is pinned, before any of it is sent. */
   beforeSending(signal: AbortSignal): Promise<unknown>
   /** Awaited before a moment is pinned. The returned function is called once a manifest of that moment is confirmed. */
@@ -180,8 +182,11 @@ export class Uploader {
     if (bucketReason(problem) === 'unreachable') return
     await tenure?.lease.release().catch(({ message }: Error) => {
       if (problem === undefined)
-        this.#hooks.warn(
-          `The lease was not released, so another machine has to wait for it. ${message}`,
+        this.#hooks.setProblem(
+          'lease',
+          bucketProblem(
+            `The lease was not released, so another machine has to wait for it. ${message}`,
+          ),
         )
     })
   }
@@ -274,20 +279,22 @@ export class Uploader {
       own: this.#wasDisplaced ? undefined : holder,
       signal: waiting.signal,
       onWait: (reason, mayBeOwn) => {
-        this.#hooks.onWait(reason, mayBeOwn)
+        this.#hooks.setProblem('lease', bucketProblem(reason.message))
+        this.#hooks.onWait(mayBeOwn)
         // After a power cut, even closing waits for the lease, or a short-lived program would never upload again.
         if (mayBeOwn && !isBucketConflict(this.#reporter.blockingProblem)) return
         if (this.#isClosing) waiting.abort(closed())
         this.#reject(reason)
       },
       pin: () => Moment.of(this.#engine, store),
-      warn: this.#hooks.warn,
+      setProblem: this.#hooks.setProblem,
       onOtherWriter: this.#hooks.onOtherWriter,
       onCollection: (thrown, own) => {
         const error = this.#recordOutcome('garbage', thrown, own)
         if (error !== undefined) this.#purges.reject(() => error)
       },
     })
+    this.#hooks.setProblem('lease', undefined)
     this.#tenure = tenure
     this.#leaseSuffix = randomId()
     this.#wasDisplaced = false
@@ -359,7 +366,7 @@ export class Uploader {
           moment.release()
         }
         if (purge !== undefined || this.#isCollectionDue(tenure))
-          await tenure.collect(purge, () => this.#noteCollected(purge, tenure))
+          await tenure.collect(() => this.#noteCollected(purge, tenure))
         this.#collectedPurge = purge?.number ?? this.#collectedPurge
         batch.throwIfFailed()
       })

@@ -133,6 +133,7 @@ export class Cluster {
         ...nodeContext,
         link,
         timeoutMs,
+        conditions: context.session.health.conditions,
         urlOf,
         onRecovery: () => {
           members.resetSilence()
@@ -181,6 +182,7 @@ export class Cluster {
     )) {
       if (name.startsWith(REPORTS)) {
         await this.members.changed(name, isFresh)
+        this.#context.session.health.conditions.set(this.members, this.members.clockProblem)
         this.#changes.noteNodes(this.members.list())
         this.#conditions.hearOthers(this.replica)
       } else if (name.startsWith(LEASES)) await this.leases.changed(name)

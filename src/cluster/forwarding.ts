@@ -1,6 +1,7 @@
 // Forwards a node's appends to the node that is currently writing, so that the two do not race for each entry. If
 // forwarding fails, the node puts the appends itself, and their deduplication tokens prevent duplicates.
 
+import type { Conditions } from '../base/conditions.js'
 import type { TetralogError } from '../base/errors.js'
 import { within } from '../base/loop/time.js'
 import { Outcomes } from '../log/append/receipt.js'
@@ -21,10 +22,16 @@ export class Forwarding {
   readonly #reach: (item: number) => Promise<void>
 
   /** `reach` must resolve when this node has applied the given entry. */
-  constructor(native: NativeNode, settings: PeerAddress, reach: (item: number) => Promise<void>) {
+  constructor(
+    native: NativeNode,
+    settings: PeerAddress,
+    conditions: Conditions,
+    reach: (item: number) => Promise<void>,
+  ) {
     this.#native = native
     this.#peers = new Peers(
       settings,
+      conditions,
       (url) =>
         `Appends cannot be sent to the node at ${url}, so this node writes them to the journal itself.`,
     )

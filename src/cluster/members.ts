@@ -4,11 +4,10 @@
 import type { Condition } from '../base/conditions.js'
 import { dateNow, hostname, now } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
-import { isFirstWarningOf, warn } from '../base/warnings.js'
 import { decodeRecord, encodeRecord } from '../log/state/records.js'
 import type { StateLog } from '../log/state/state-log.js'
 import { PROTOCOL } from '../native/layouts.js'
-import type { NodeInfo } from '../types/index.js'
+import type { NodeInfo, Problem } from '../types/index.js'
 import type { AppliedIndex } from './chain.js'
 import { randomId } from './items.js'
 
@@ -65,11 +64,12 @@ export class Members {
    */
   async changed(name: string, isFresh: boolean): Promise<void> {
     this.#note(name, await this.#state.get('node', name), isFresh)
-    if (!this.isClockOff || !isFirstWarningOf(this, 'clock')) return
-    warn(
-      'TETRALOG_CLOCK_OFF',
-      `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: correct it. Until then, this node applies no retention rules.`,
-    )
+  }
+
+  get clockProblem(): Problem | undefined {
+    if (!this.isClockOff) return undefined
+    const message = `The clock of this machine is more than ${SKEW_MS / 1000} seconds off those of the other nodes: correct it. Until then, this node applies no retention rules.`
+    return { code: 'CLOCK_OFF', message }
   }
 
   #note(name: string, value: Uint8Array | undefined, isFresh: boolean): void {

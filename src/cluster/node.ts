@@ -1,6 +1,7 @@
 // A node's main loop. It applies new journal entries, and puts or forwards the writes that are waiting. Safety depends
 // only on the order of the journal. The times in this file affect only how long callers wait.
 
+import type { Conditions } from '../base/conditions.js'
 import { fromData, toData } from '../base/error-data.js'
 import { closed, hasCode } from '../base/errors.js'
 import { Task } from '../base/loop/task.js'
@@ -41,6 +42,7 @@ export interface NodeDependencies extends NodeContext {
   readonly journal: TimeoutJournal
   readonly timeoutMs: number
   readonly link: PeerAddress | undefined
+  readonly conditions: Conditions
   /** Returns the address of another node. */
   urlOf(node: string): string | undefined
   /** Called when the node follows the journal again after a problem. */
@@ -91,7 +93,8 @@ export class Node {
     this.#replica = replica
     this.#proposer = new Proposer(dependencies, replica, replica.progress)
     journal.onReading = replica.progress.read
-    this.#forwarding = link && new Forwarding(native, link, (item) => this.catchUp(item))
+    this.#forwarding =
+      link && new Forwarding(native, link, dependencies.conditions, (item) => this.catchUp(item))
     this.#unwatch = journal.tryWatch(() => {
       this.#mayHaveEntries = true
       this.#task.wake()

@@ -1,10 +1,11 @@
 // RPC connections to other nodes. They do not reconnect: a call fails with its connection, and the caller falls back to
 // the journal.
 
+import type { Conditions } from '../base/conditions.js'
 import type { TetralogError } from '../base/errors.js'
 import { withEither } from '../base/loop/abort.js'
+import { Task } from '../base/loop/task.js'
 import { now, timeoutSignal } from '../base/platform.js'
-import { isFirstWarningOf, warn } from '../base/warnings.js'
 import type { PeerAddress } from '../log/node-settings.js'
 import { isAboutCertificate } from '../rpc/certificate-refusal.js'
 import { RpcClient } from '../rpc/client.js'
@@ -15,16 +16,32 @@ const DIAL_MS = 1000
 /** After a failure, a node is not contacted again for this long. */
 const AVOID_MS = 5000
 
+/** Whether an error shows a mistake in the configuration, and not a node that is merely down. */
+function isMistake(error: unknown): error is TetralogError {
+  if (error === undefined) return false
+  const { code } = error as TetralogError
+  return (
+    code === 'ERR_FORBIDDEN' ||
+    code === 'ERR_FORMAT' ||
+    code === 'ERR_INVALID_ARGUMENT' ||
+    isAboutCertificate(error as TetralogError)
+  )
+}
+
 export class Peers {
   readonly #settings: PeerAddress
+  readonly #conditions: Conditions
   readonly #consequence: (url: string) => string
   readonly #clients = new Map<string, Promise<RpcClient>>()
   readonly #avoided = new Map<string, number>()
+  /** The tasks that probe the links with a mistake, by URL. */
+  readonly #probes = new Map<string, Task>()
   readonly #closing = new AbortController()
 
-  /** `consequence` returns the sentence with which a warning explains the effect of the missing connection. */
-  constructor(settings: PeerAddress, consequence: (url: string) => string) {
+  /** `consequence` returns the sentence with which a problem explains the effect of the missing connection. */
+  constructor(settings: PeerAddress, conditions: Conditions, consequence: (url: string) => string) {
     this.#settings = settings
+    this.#conditions = conditions
     this.#consequence = consequence
   }
 
@@ -62,23 +79,40 @@ export class Peers {
       () => {},
     )
     this.#clients.delete(url)
-    if (error !== undefined) this.#warn(url, error as TetralogError)
+    if (isMistake(error) && !this.isClosed && !this.#probes.has(url)) this.#report(url, error)
   }
 
-  /** Warns once about a configuration mistake. A node that is merely down causes no warning. */
-  #warn(url: string, error: TetralogError): void {
-    const { code, message } = error
-    const isMistake =
-      code === 'ERR_FORBIDDEN' ||
-      code === 'ERR_FORMAT' ||
-      code === 'ERR_INVALID_ARGUMENT' ||
-      isAboutCertificate(error)
-    if (!isMistake || !isFirstWarningOf(this, 'link', url)) return
-    warn('TETRALOG_NODE_LINK', `${this.#consequence(url)} ${message}`)
+  /** Lists a mistake until it is corrected or the node has gone. It probes, because no call may need this link again. */
+  #report(url: string, { message }: TetralogError): void {
+    const task = new Task({ keeps: 'nothing', backoff: [AVOID_MS, AVOID_MS] })
+    this.#probes.set(url, task)
+    this.#conditions.raise(task, {
+      code: 'NODE_LINK',
+      message: `${this.#consequence(url)} ${message}`,
+    })
+    void task.run(async () => {
+      if ((await this.#isStillMistaken(url)) || task.isStopped) return AVOID_MS
+      this.#probes.delete(url)
+      this.#conditions.end(task)
+      task.stop()
+      return AVOID_MS
+    }, AVOID_MS)
+  }
+
+  async #isStillMistaken(url: string): Promise<boolean> {
+    try {
+      const client = await this.#dial(url)
+      const { right, isLimited } = client.peer
+      void client.close()
+      return right !== 'admin' || isLimited === true
+    } catch (error) {
+      return isMistake(error)
+    }
   }
 
   close(): void {
     this.#closing.abort()
+    for (const task of this.#probes.values()) task.stop()
     for (const url of this.#clients.keys()) this.avoid(url)
   }
 }

@@ -83,6 +83,7 @@ export class PullForwarder implements OtherNodes {
       link &&
       new Peers(
         link,
+        session.health.conditions,
         (url) =>
           `The node at ${url} runs a consumer, and is reached through the journal, which is slower.`,
       )

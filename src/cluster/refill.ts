@@ -1,9 +1,9 @@
 // Recovers a node whose repair replaced events by stubs. If the journal still has the whole log, the node empties its
 // own log and replays the journal.
 
+import { logResolved } from '../base/conditions.js'
 import type { Integrity } from '../base/integrity.js'
 import { parseJson } from '../base/platform.js'
-import { warn } from '../base/warnings.js'
 import type { Info } from '../log/info.js'
 import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
 import { appliedIndexIn, bootstrapEntryOf, type KeyedJournal } from './chain.js'
@@ -42,8 +42,6 @@ export async function prepareRefill(
   opening: NativeOpening,
 ): Promise<void> {
   const kept = await emptyLog(path, integrity, opening)
-  warn(
-    'TETRALOG_JOURNAL',
-    `The node in ${path} has lost events to damage, so it reads its whole journal again. Its old files are in ${kept}.`,
-  )
+  const message = `The node in ${path} has lost events to damage, so it reads its whole journal again. Its old files are in ${kept}.`
+  logResolved({ code: 'DAMAGED', message })
 }

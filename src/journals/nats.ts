@@ -238,7 +238,7 @@ interface MessageResponse {
 async function connectionOf(
   client: NatsConnection,
   name: string,
-  { session, wake, warn }: ConnectContext,
+  { session, wake, reportUnsafe }: ConnectContext,
 ): Promise<JournalConnection> {
   const { stream, subject, hint } = namesOf(name)
   // Count bytes on the socket. The client counts only complete messages, so it shows no progress during a large one.
@@ -255,7 +255,7 @@ async function connectionOf(
   const manager = await jetstreamManager(client, { checkAPI: false, timeout: NEVER_MS })
   const publisher = manager.jetstream()
   let info = await ensureStream(manager, name)
-  problemsOf(client, info).forEach(warn)
+  problemsOf(client, info).forEach(reportUnsafe)
   if (wake !== undefined) client.subscribe(hint, { callback: () => wake() })
 
   /**
@@ -429,8 +429,8 @@ function serversOf(value: unknown, options: object): Server[] {
  * a limit that discards messages.
  *
  * Use NATS 2.15 or later, with `sync_interval: always` on every server. Without that setting, a power failure can lose
- * acknowledged writes, and a client cannot detect that it is missing. Other unsafe settings cause the warning
- * `TETRALOG_JOURNAL_UNSAFE`.
+ * acknowledged writes, and a client cannot detect that it is missing. Other unsafe settings are listed by `problems()` as
+ * `JOURNAL_UNSAFE`.
  *
  * This function does not connect. The journal opens three connections as it needs them, replaces those that fail, and
  * keeps the process alive until it is closed. Closing the store closes the journal too.

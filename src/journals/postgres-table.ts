@@ -44,7 +44,7 @@ async function create(run: Run): Promise<void> {
 
 export async function prepareTable(
   session: PostgresSession,
-  warn: (problem: string) => void,
+  reportUnsafe: (problem: string) => void,
 ): Promise<void> {
   const run: Run = async (text) => (await session.run({ text })).rows
   const exposed = async () => (await run(EXPOSED)).join(', ')
@@ -56,5 +56,6 @@ export async function prepareTable(
     await run(revoke(roles)).catch(() => {})
     roles = await exposed()
   }
-  if (roles !== '') warn(`can be read or changed by ${roles}: as its owner, run ${revoke(roles)}`)
+  if (roles !== '')
+    reportUnsafe(`can be read or changed by ${roles}: as its owner, run ${revoke(roles)}`)
 }

@@ -29,6 +29,8 @@ export interface BucketBackup {
   readonly isDefaultDurability: boolean
   /** The prefix that the option `movedFrom` names, which no purge reaches. */
   readonly formerUrl: string | undefined
+  /** Whether a purge has found that the bucket keeps old versions of deleted objects. */
+  readonly keepsVersions: boolean
   /** Garbage collection has deleted all restore points from before this time. */
   readonly keptSince: number | undefined
   outstandingPurge(): Promise<OutstandingPurge | undefined>

@@ -1,8 +1,8 @@
 // Syncs and closes a store, after waiting for the writing calls that were made before.
 
+import { logLeftBehind } from '../base/conditions.js'
 import { fromNative } from '../base/errors.js'
 import { channels, traced } from '../base/telemetry.js'
-import { warn } from '../base/warnings.js'
 import { SYNC } from './calls.js'
 import { noteClosing } from './closing.js'
 import type { StoreContext } from './context.js'
@@ -48,7 +48,11 @@ async function closeContext(context: StoreContext): Promise<void> {
   await state.settled()
   if (writer.isOverRpc) await queue.drained()
   try {
-    await writer.close().finally(async () => warnOfForeignFile(await native.close()))
+    await writer.close().finally(async () => {
+      const foreign = await native.close()
+      if (foreign !== null)
+        logLeftBehind({ code: 'FOREIGN_FILE', message: foreignFileAdvice(foreign) })
+    })
   } catch (error) {
     throw fromNative(error)
   } finally {
@@ -60,11 +64,6 @@ async function closeContext(context: StoreContext): Promise<void> {
   }
 }
 
-/** Warns that this process created a file in the store to which the store's owner cannot write. */
-export function warnOfForeignFile(path: string | null): void {
-  if (path === null) return
-  warn(
-    'TETRALOG_FOREIGN_FILE',
-    `The owner of the store cannot write to ${path}, which belongs to the user of this process. Restore the ownership of the store's files with 'chown -R', and run this as the owner or as root.`,
-  )
-}
+/** For a file that this process has created in the store, and to which the store's owner cannot write. */
+export const foreignFileAdvice = (path: string): string =>
+  `The owner of the store cannot write to ${path}, which belongs to the user of this process. Restore the ownership of the store's files with 'chown -R', and run this as the owner or as root.`

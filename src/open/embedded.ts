@@ -16,6 +16,7 @@ import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { startChecks } from '../features/problems/checks.js'
 import { AppendQueue } from '../log/append/append-queue.js'
+import { reportRecordedAhead } from '../log/append/recorded-time.js'
 import { Submissions } from '../log/append/submissions.js'
 import { BucketDurability, type BucketLevel } from '../log/bucket-durability.js'
 import { CallOrder } from '../log/call-order.js'
@@ -148,6 +149,8 @@ export function newContext(
   const needs = new Needs({ writer, info, shutdown })
   queue.durability = durability
   queue.needs = needs
+  queue.onRecordedAhead = (seconds) =>
+    reportRecordedAhead(session.health.conditions, seconds, session.path)
   // One tenant must not be able to stop the filters of all others.
   if (!isLimited) queue.copyRecorder = copyRecorderOf({ session, queue, writer })
   session.declarations = queue.declarations

@@ -1,8 +1,8 @@
-// Warns of a store whose only copy disappears with its container or at the next reboot.
+// Reports a store whose only copy disappears with its container or at the next reboot.
 
 import { statfsSync } from 'node:fs'
 import process from 'node:process'
-import { isFirstWarning, warn } from '../base/warnings.js'
+import type { Conditions } from '../base/conditions.js'
 import { DURABILITY } from '../native/layouts.js'
 import type { OpenOptions } from './options.js'
 
@@ -16,7 +16,8 @@ const EPHEMERAL = new Map([
  * Tests and development use such file systems on purpose. So they are reported only in production: if `NODE_ENV`
  * says so, or if the store `servesNetwork`.
  */
-export function warnIfEphemeral(
+export function reportIfEphemeral(
+  conditions: Conditions,
   directory: string,
   { readOnly, bucket, node, durability }: Omit<OpenOptions, 'shared'>,
   servesNetwork = false,
@@ -29,10 +30,7 @@ export function warnIfEphemeral(
   } catch {
     // A sandbox may deny access to either.
   }
-  // A process may open a store for each tenant.
-  if (place === undefined || !isFirstWarning('ephemeral')) return
-  warn(
-    'TETRALOG_EPHEMERAL',
-    `The store in ${directory} is on ${place}. Keep it on a volume, or give it a bucket. A program that can rebuild it may set durability: 'none' instead.`,
-  )
+  if (place === undefined) return
+  const message = `The store in ${directory} is on ${place}. Keep it on a volume, or give it a bucket. A program that can rebuild it may set durability: 'none' instead.`
+  conditions.raise('ephemeral', { code: 'EPHEMERAL', message })
 }

@@ -4,6 +4,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { JOURNAL_CONDITIONS } from '../base/conditions.js'
 import { fromNative } from '../base/errors.js'
 import type { Integrity } from '../base/integrity.js'
 import { now, parseJson, wait } from '../base/platform.js'
@@ -143,11 +144,13 @@ export async function joinCluster(
     progressOptions.signal?.removeEventListener('abort', abort)
   }
   context.cluster = cluster
+  const ofJournal = Reflect.get(given.journal, JOURNAL_CONDITIONS)
+  const exclude = ofJournal && context.session.health.conditions.include(ofJournal)
   context.owners.useLeases(
     (askHere) => new NodeConsumerLeases(cluster, askHere, context, given.link),
   )
   context.retention.isFit = () => cluster.isFit()
-  context.shutdown.add('node', () => cluster.leave())
+  context.shutdown.add('node', () => cluster.leave().finally(exclude))
   await awaitCatchUp(cluster, journal, given.timeoutMs, context.addon, progressOptions)
 }
 

@@ -14,7 +14,7 @@ import { restoreIfVacant } from './bucket/restore.js'
 import { updatingIfOutdated } from './bucket/update.js'
 import { clonePeerIfNeeded } from './clone-peer.js'
 import { openDirectory, tracedOpening } from './embedded.js'
-import { warnIfEphemeral } from './ephemeral.js'
+import { reportIfEphemeral } from './ephemeral.js'
 import type { OpenOptions } from './options.js'
 import { listenForCommands } from './shared/commands.js'
 import { openShared } from './shared/open.js'
@@ -27,7 +27,7 @@ export function openPath(path: string, { shared, ...options }: OpenOptions): Pro
   }
   return tracedOpening(path, options.readOnly, async () => {
     const context = await updatingIfOutdated(path, { ...options, shared }, open)
-    warnIfEphemeral(path, options)
+    reportIfEphemeral(context.session.health.conditions, path, options)
     return context
   })
 }

@@ -5,7 +5,6 @@ import { type Integrity, readIntegrity } from '../base/integrity.js'
 import { unlessAborted } from '../base/loop/abort.js'
 import { parseJson } from '../base/platform.js'
 import { readBucketRecord } from '../log/bucket-record.js'
-import { warnOfForeignFile } from '../log/close.js'
 import { explainClosing } from '../log/closing.js'
 import { type NativeObjects, repair as nativeRepair } from '../native/binding.js'
 import { type ProgressOptions, runWithProgress } from '../native/progress.js'
@@ -77,7 +76,6 @@ async function repairFiles(
   )
   const report = parseJson(text) as NativeReport
   const { damage, steps, events, lost, kept, foreignFile } = report
-  warnOfForeignFile(foreignFile)
   const values = report.lostValues.map(({ kind, name }) =>
     Object.freeze(name === null ? { kind } : { kind, name: readableName(kind, name) }),
   )
@@ -94,6 +92,7 @@ async function repairFiles(
       ...(values.length > 0 && { values: Object.freeze(values) }),
     }),
     kept: kept ?? undefined,
+    ...(foreignFile !== null && { foreignFile }),
   }
 }
 

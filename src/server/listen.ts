@@ -5,9 +5,11 @@
 // This file starts the components and shuts them down. To follow a request, read core/port.ts and then dispatcher.ts.
 
 import { isIPv6 } from 'node:net'
+import { Conditions } from '../base/conditions.js'
 import { AcceptGate } from '../base/loop/accept-gate.js'
 import type { ServeSettings } from '../open/serve-options.js'
 import type { Store } from '../store.js'
+import { contextOf } from '../store.js'
 import type { Serving } from '../types/serving.js'
 import { Access } from './core/access.js'
 import { tlsServer } from './core/certificates.js'
@@ -38,7 +40,8 @@ export async function listen(
     () => port?.connections ?? 0,
     settings,
   )
-  const watches: (() => void)[] = []
+  const conditions = new Conditions()
+  const watches = [contextOf(store, 'serve').session.health.conditions.include(conditions)]
   let port: Port | undefined
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => {
@@ -51,12 +54,18 @@ export async function listen(
     const onChange = (): void => dispatcher.cutRevoked()
     if (settings.tokens !== undefined)
       watches.push(
-        await tokens.follow(settings.tokens, limits.pollMs, signed !== undefined, onChange),
+        await tokens.follow(
+          settings.tokens,
+          limits.pollMs,
+          signed !== undefined,
+          conditions,
+          onChange,
+        ),
       )
-    await signed?.follow(limits, onChange)
-    const tls = settings.tls && (await tlsServer(settings.tls, limits.pollMs))
+    await signed?.follow(limits, conditions, onChange)
+    const tls = settings.tls && (await tlsServer(settings.tls, limits.pollMs, conditions))
     if (tls !== undefined) watches.push(tls.stop)
-    port = new Port(dispatcher, limits, gate, tls?.server)
+    port = new Port(dispatcher, limits, gate, conditions, tls?.server)
     const url = urlOf(settings, await port.listen(settings.host, settings.port))
     const signInUrl = `${url}/#/sign-in?code=${code.text}`
     return { url, token: tokens.own, signInUrl, signInExpiresAt: new Date(code.expiresAt), close }

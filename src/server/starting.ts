@@ -1,7 +1,9 @@
 // Listens on a node's port while the node clones or catches up. It reports the node as live, so that an orchestrator does not
 // restart it, but not as ready.
+
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
+import { Conditions } from '../base/conditions.js'
 import { AcceptGate } from '../base/loop/accept-gate.js'
 import type { ServeSettings } from '../open/serve-options.js'
 import { tlsServer } from './core/certificates.js'
@@ -44,8 +46,10 @@ const RESPONDER: Responder = {
 
 /** Returns the function that frees the port at once. */
 export async function listenWhileStarting(settings: ServeSettings): Promise<() => void> {
-  const tls = settings.tls && (await tlsServer(settings.tls, LIMITS.pollMs))
-  const port = new Port(RESPONDER, LIMITS, new AcceptGate(), tls?.server)
+  // There is no store yet to list them, so they are only logged.
+  const conditions = new Conditions()
+  const tls = settings.tls && (await tlsServer(settings.tls, LIMITS.pollMs, conditions))
+  const port = new Port(RESPONDER, LIMITS, new AcceptGate(), conditions, tls?.server)
   const close = (): void => {
     tls?.stop()
     void port.close()

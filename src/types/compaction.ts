@@ -35,6 +35,11 @@ export interface Compacted {
    */
   readonly bucketUntil?: Date
   /**
+   * Present if the bucket keeps old versions of deleted objects, so that purged data remains there until those expire.
+   * Make sure that a lifecycle rule expires noncurrent versions, or that soft delete is short enough.
+   */
+  readonly bucketKeepsVersions?: true
+  /**
    * The time until which the journal keeps deleted data, provided that all nodes and a backup have those entries by then.
    * Present only on a node whose journal has any.
    */

@@ -67,7 +67,7 @@ export interface Fold<S, E extends EventType = EventType> {
    *
    * The state must then survive `structuredClone()`. Plain objects, arrays, `Map`, `Set`, `Date` and bytes do, but
    * functions and class instances do not. A snapshot may have up to 8 MiB, and the state of a projection up to 512 MiB.
-   * Any other state is not saved, and causes a warning. A snapshot is a copy, so compare the parts of a state by value,
+   * Any other state is not saved, which `problems()` lists. A snapshot is a copy, so compare the parts of a state by value,
    * and not with `===` to a constant object.
    */
   readonly name?: string | undefined

@@ -151,6 +151,11 @@ export interface Erased {
    * the call with an unlimited token to check the others, the files and the consumers.
    */
   readonly partlyChecked?: true
+  /**
+   * Present if a purge has found that the bucket of the vault or the store keeps old versions of deleted objects. They
+   * have the keys or the data until your lifecycle rule removes them. The store cannot see that, so `complete` ignores it.
+   */
+  readonly bucketKeepsVersions?: true
   /** The receipt for the events in the option `append`, if you passed it. */
   readonly receipt?: Receipt
   /**

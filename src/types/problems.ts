@@ -23,6 +23,17 @@
  * - `PROJECTION_OUTDATED`: the tables of a SQL projection differ from the log, as after a deletion that they could not
  *   follow.
  * - `RETENTION_HELD`: a retention rule keeps events that are due to expire, because something still needs them.
+ * - `FOREIGN_FILE`: a process has left a file that the store's owner cannot write. It is only logged, when that process closes the store.
+ * - `EPHEMERAL`: in production, the store's only copy is on overlayfs or tmpfs.
+ * - `RECORDED_AHEAD`: the newest event was recorded in the future, so `recordedAt` stands still.
+ * - `CLOCK_OFF`: a node's clock differs from those of the others, or the clock jumped before the newest restore point.
+ * - `JOURNAL_UNSAFE`: the journal's server is set up so that it can lose or expose entries.
+ * - `NODE_LINK`: a node refuses another's token or certificate, so their calls go through the journal.
+ * - `SERVER_FILE`: a server's token file, certificate, JWT secret or key set is missing, invalid or expired.
+ * - `SERVER_FAILING`: a server cannot accept connections.
+ * - `NO_SNAPSHOT`: a fold's state cannot be saved, so every load replays its events.
+ * - `FOLD_CHANGED`: a fold uses a state that another fold has saved, because its events have expired.
+ * - `EVENT_UNDECRYPTABLE`: a projection or consumer has skipped an event that cannot be decrypted.
  * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
  * - `UNKNOWN`: this process cannot check some part of the store, such as a node that no longer reports.
  */
@@ -44,6 +55,17 @@ export type ProblemCode =
   | 'PROJECTION_FAILING'
   | 'PROJECTION_OUTDATED'
   | 'RETENTION_HELD'
+  | 'FOREIGN_FILE'
+  | 'EPHEMERAL'
+  | 'RECORDED_AHEAD'
+  | 'CLOCK_OFF'
+  | 'JOURNAL_UNSAFE'
+  | 'NODE_LINK'
+  | 'SERVER_FILE'
+  | 'SERVER_FAILING'
+  | 'NO_SNAPSHOT'
+  | 'FOLD_CHANGED'
+  | 'EVENT_UNDECRYPTABLE'
   | 'TASK_FAILING'
   | 'UNKNOWN'
 

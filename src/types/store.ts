@@ -463,6 +463,11 @@ export interface RepairReport {
   }
   /** The directory in which the originals of the changed files are kept, or `undefined` if none changed. */
   readonly kept: string | undefined
+  /**
+   * A file that the repair has created, and to which the store's owner cannot write. Restore the ownership of the
+   * store's files with `chown -R`. Present only if there is one.
+   */
+  readonly foreignFile?: string
 }
 
 /** The result of {@link Store.verify}. */

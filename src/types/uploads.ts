@@ -92,4 +92,9 @@ export interface RestorePoint {
   readonly position: number
   /** When the store was in this state. If the clocks of its machine and the bucket disagree, the later one counts. */
   readonly at: Date
+  /**
+   * Present if a restore by time has left out the next points, because a wrong clock leaves it open whether they are
+   * later than `asOf`. Pass a position to get one of them.
+   */
+  readonly endedEarly?: true
 }

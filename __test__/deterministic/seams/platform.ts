@@ -5,7 +5,6 @@ import { hooks, Lane, remark, type Step, schedule, sim, sleep, wallTime } from '
 export { random }
 export const { parse: parseJson, stringify: stringifyJson } = JSON
 export const { env, platform, nextTick } = process
-export const timeOrigin = 0
 export const hostname = (): string => 'machine'
 export const isAlive = (id: number): boolean => sim.processes[id - 1]?.isAlive === true
 

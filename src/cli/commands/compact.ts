@@ -65,6 +65,10 @@ until they expire, unless you add --purge-bucket.`,
         )
         .join('')
       await terminal.result(text + left + keys + unreadable + copies, compacted)
+      if (compacted.bucketKeepsVersions)
+        terminal.note(
+          'The bucket keeps old versions of deleted objects, which have the purged data until a lifecycle rule removes them',
+        )
       for (const { kind, name } of compacted.keptFilters ?? [])
         terminal.note(
           `The filter of the ${kind === 'retention' ? 'retention rule' : kind} '${name}' keeps a name, tag or value of deleted events in the files. Stop or delete it, and compact again`,

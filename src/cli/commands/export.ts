@@ -28,8 +28,15 @@ if its name ends in '.zst' or '.gz'. An existing file is replaced only when the 
     const { partial } = values
     const options = { match: filterOf(values), format: formatOf(values.format), partial, signal }
     await withReader(call, async (store) => {
-      const { events } = await store.export(target, { ...options, onProgress: terminal.progress })
+      const { events, skipped } = await store.export(target, {
+        ...options,
+        onProgress: terminal.progress,
+      })
       if (file !== '-') terminal.note(`${counted(events, 'event is', 'events are')} in ${file}`)
+      if (skipped > 0)
+        terminal.note(
+          `${counted(skipped, 'event was', 'events were')} left out, because of data that cannot be decrypted`,
+        )
       const note = Object.keys(options.match).length === 0 && (await exportNote(store))
       if (note) terminal.note(note)
     })

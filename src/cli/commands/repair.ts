@@ -1,5 +1,6 @@
 import { stringifyJson } from '../../base/platform.js'
 import { directoryOf } from '../../base/validate/directory.js'
+import { foreignFileAdvice } from '../../log/close.js'
 import { repairOptions } from '../../open/options.js'
 import { repair as repairStore } from '../../open/repair.js'
 import type { LostValue, RepairReport } from '../../types/index.js'
@@ -42,7 +43,8 @@ Without --yes, the exit code is ${DAMAGED} if there is something to repair.`,
       directoryOf(args[0] as string),
       repairOptions({ ...options, dryRun, bucket: writerBucketOf(values), keys, legacy }),
     )
-    const { damage, steps, lost, kept } = report
+    const { damage, steps, lost, kept, foreignFile } = report
+    if (foreignFile !== undefined) terminal.note(foreignFileAdvice(foreignFile))
     if (!terminal.isTable) await terminal.line(stringifyJson(report))
     else if (damage.length === 0 && steps.length === 0) await terminal.line('Nothing is damaged')
     else {

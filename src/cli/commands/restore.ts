@@ -68,6 +68,10 @@ and AWS_SECRET_ACCESS_KEY.`,
     }).catch(explain)
     const extent = point.position < 0 ? '' : 'everything up to '
     await terminal.result(`${directory ?? toBucket} has ${extent}${textOf(point)}`, point)
+    if (point.endedEarly)
+      terminal.note(
+        'The next points were made with a clock that was wrong, so they may be later than --as-of. Pass a position to get one of them',
+      )
     return undefined
   },
 })

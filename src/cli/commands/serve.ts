@@ -4,7 +4,7 @@ import { TetralogError } from '../../base/errors.js'
 import { LOG_LEVELS, Logger } from '../../base/logger.js'
 import { pid } from '../../base/platform.js'
 import { READ_BINDING } from '../../features/encryption/calls.js'
-import { warnIfEphemeral } from '../../open/ephemeral.js'
+import { reportIfEphemeral } from '../../open/ephemeral.js'
 import { storeOptions as checkStoreOptions } from '../../open/options.js'
 import { serve as serveInThread } from '../../open/serve.js'
 import { isLoopback, type ServeSettings, serveOptions } from '../../open/serve-options.js'
@@ -318,7 +318,12 @@ async function open(
     .catch((error) => explain(directory, error, isNode))
     .finally(freePort)
   if (settings.host !== undefined && !isLoopback(settings.host))
-    warnIfEphemeral(directory, checkStoreOptions(storeOptions), true)
+    reportIfEphemeral(
+      contextOf(store, 'serve').session.health.conditions,
+      directory,
+      checkStoreOptions(storeOptions),
+      true,
+    )
   return store
 }
 

@@ -113,6 +113,7 @@ export interface Unpurged extends CopyTimes {
   readonly hasCopies: boolean
   /** Whether the writer's options still name a prefix that the backup has left, and that no purge reaches. */
   readonly hasFormerBucket: boolean
+  readonly bucketKeepsVersions: boolean
 }
 
 export const READ_UNPURGED: CallDeclaration<undefined, Unpurged> = {

@@ -116,8 +116,13 @@ export async function compactHere(
   })
   if (purgeBucket) await context.cluster?.requestPurge()
   await unlessAborted(purged, signal)
-  const { bucketUntil, journalUntil } = await unpurgedHere(context)
-  return { ...result, bucketUntil, journalUntil }
+  const { bucketUntil, journalUntil, bucketKeepsVersions } = await unpurgedHere(context)
+  return {
+    ...result,
+    bucketUntil,
+    journalUntil,
+    ...(bucketKeepsVersions && { bucketKeepsVersions }),
+  }
 }
 
 function andPurgeBucket(
@@ -170,5 +175,14 @@ export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> 
   const journalUntil = await context.cluster?.deletedDataUntil()
   const hasFormerBucket = context.bucket?.formerUrl !== undefined
   const hasCopies = await keepsCopies(context)
-  return { hasFilesLeft, hasCopies, hasFormerBucket, bucket, bucketUntil, journalUntil }
+  const bucketKeepsVersions = context.bucket?.keepsVersions === true
+  return {
+    hasFilesLeft,
+    hasCopies,
+    hasFormerBucket,
+    bucket,
+    bucketKeepsVersions,
+    bucketUntil,
+    journalUntil,
+  }
 }

@@ -98,6 +98,9 @@ export async function proveErasure(
     ...(isSearched && count > 0 && { readable: count, readableEvents: listed }),
     ...(isSearched && count === 0 && search.needsCompaction && { needsCompaction: true }),
     ...(store.isLimited && store.session.personal && { partlyChecked: true }),
+    ...((ofStore?.bucketKeepsVersions || ofVault?.bucketKeepsVersions) && {
+      bucketKeepsVersions: true,
+    }),
   }
 }
 

@@ -3,7 +3,7 @@
 import { framesOf, messageOf } from '../../base/describe.js'
 import { impersonalSummary, withheld } from '../../base/impersonal.js'
 import { backoffMs } from '../../base/loop/task.js'
-import { forgetWarnings, isFirstWarningOf, warn } from '../../base/warnings.js'
+import { warn } from '../../base/warnings.js'
 import type { DataKeys } from '../../log/personal/codec/envelope.js'
 import { HOW_TO_READ, savedMessage } from '../consumers/encrypted-errors.js'
 import type { RunnerStatus } from './lease.js'
@@ -35,6 +35,7 @@ export class ProjectionFailures {
   readonly #keys: DataKeys | undefined
   /** Set if `onRetry` has thrown, perhaps the error that it was given. */
   #hasListenerThrown = false
+  #hasWarned = false
   /** If set, this text is recorded instead of an error message, which may quote a deleted event. */
   #substitute: string | undefined
 
@@ -80,8 +81,9 @@ export class ProjectionFailures {
     if (
       onRetry === undefined &&
       (!isOutage || attempt >= ATTEMPTS_BEFORE_WARNING) &&
-      isFirstWarningOf(this, 'failure')
+      !this.#hasWarned
     ) {
+      this.#hasWarned = true
       const text = `The projection '${name}' is waiting, and will try again. ${message}`
       warn('TETRALOG_HANDLER_FAILED', text, framesOf(error).slice(1) || undefined)
     }
@@ -114,6 +116,6 @@ export class ProjectionFailures {
   clear(): void {
     this.count = 0
     this.newest = undefined
-    forgetWarnings(this)
+    this.#hasWarned = false
   }
 }

@@ -11,10 +11,11 @@ import type {
 import { positionOf } from '../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../log/context.js'
 import { HandlerAttempt } from '../../log/personal/read/key-use.js'
-import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
+import { isUndecryptable } from '../../log/personal/read/undecryptable.js'
 import { asStored, keyOfEvent } from '../../log/read/event.js'
 import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
+import { SkippedEvents } from '../../log/read/skipped-events.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
 import { decodeMarks, encodeMarks, type Marks, NO_DELETIONS, NO_ERASURES } from './marks.js'
@@ -97,7 +98,7 @@ export class Tables {
     this.#definition = definition
     this.#target = target
     this.#ownMatch = digestOfMatch(definition.filters)
-    this.skipped = new SkippedEvents(`The projection '${definition.name}'`)
+    this.skipped = new SkippedEvents(context.session)
     this.rowUse = context.session.keys && new RowUse()
     this.#onChange = onChange
   }

@@ -30,7 +30,7 @@ import { watchDeletions } from './deletion-watch.js'
 import { encryptState, hasErased } from './encrypted-states.js'
 import type { MatchInput, StateAtOffset } from './input.js'
 import { assertSavable } from './invariants.js'
-import { copyToSave, DEFAULT_SNAPSHOT_EVERY, isDue, warnUnsaved } from './keeping.js'
+import { copyToSave, DEFAULT_SNAPSHOT_EVERY, isDue, unsavedProblem } from './keeping.js'
 import { loadState } from './load.js'
 import { ADD_REVISION } from './provisional-snapshots.js'
 import { DONE, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
@@ -214,12 +214,13 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   /** Saves the final state and unregisters the projection. Nothing is saved if it stopped with an `error`. */
   async end(error?: unknown): Promise<void> {
     if (error === undefined) await this.#save(false).catch(() => {})
+    this.#context.session.health.conditions.end(this)
     this.#end(error)
   }
 
   async #answer(request: ProjectionRequest): Promise<ProjectionReply> {
     const outcome = await this.#handle(request).catch((error: unknown) => {
-      // An unavailable journal counts as temporary. The node issues its own warning about it.
+      // An unavailable journal counts as temporary. The node reports that itself.
       if (hasCode(error, 'ERR_JOURNAL')) return TRY_LATER
       return failed(this.#input.hasPlaintext ? withheld(error) : messageOf(fromNative(error)))
     })
@@ -400,8 +401,12 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       if (copy.state.length > MAX_BYTES) throw new Error('one is larger than 512 MiB')
       invariant(this.#hasBegun, 'a projection saves its state only after it has finished starting')
       assertSavable({ key, copy, plainKey, keys, skipped: this.#input.skipped?.count ?? 0 })
+      this.#context.session.health.conditions.end(this)
     } catch (error) {
-      warnUnsaved(this.fold, error as Error, keys !== undefined)
+      this.#context.session.health.conditions.raise(
+        this,
+        unsavedProblem(this.fold, error as Error, keys !== undefined),
+      )
       throw error
     } finally {
       this.#savedAt = this.#context.time.now()

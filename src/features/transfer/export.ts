@@ -4,7 +4,7 @@ import { coded } from '../../base/errors.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { StoreContext } from '../../log/context.js'
 import { encryptionMissing } from '../../log/personal/codec/envelope.js'
-import { isUndecryptable, SkippedEvents } from '../../log/personal/read/undecryptable.js'
+import { isUndecryptable } from '../../log/personal/read/undecryptable.js'
 import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
 import { readHead } from '../../log/read/single-events.js'
@@ -44,7 +44,7 @@ export async function exportEvents(
     throw coded('ERR_HISTORY_HIDDEN', INCOMPLETE, { entity: '', version: -1 })
   }
   await refuseIncomplete()
-  const skipped = new SkippedEvents('The export')
+  let skipped = 0
   const progress = new ProgressReport(onProgress)
   const { write: writeStored, writeChanged } = FORMATS[format]
   const write =
@@ -72,7 +72,7 @@ export async function exportEvents(
           progress.events++
         } catch (error) {
           if (!isUndecryptable(error, event)) throw error
-          skipped.add(event)
+          skipped++
         }
         if (lines.length >= CHUNK_CHARACTERS) yield flush()
         if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
@@ -89,5 +89,5 @@ export async function exportEvents(
   const place = { argument, isPrivate: subject !== undefined }
   await untilStopped(store, signal, (stop) => writeTo(target, chunks(), stop, place))
   progress.end()
-  return { events: progress.events, skipped: skipped.count }
+  return { events: progress.events, skipped }
 }

@@ -1,7 +1,8 @@
 // Connects a store to its bucket. The uploading itself is in src/bucket/, and runs in a worker thread (service.ts) so
 // that it never blocks the program. This module is the writer's side: it keeps that thread running, maintains the
-// file BUCKET, and turns problems into warnings. Its neighbours use such threads for cold reads, restores and repairs.
+// file BUCKET, and reports problems. Its neighbours use such threads for cold reads, restores and repairs.
 
+import { logLeftBehind } from '../../base/conditions.js'
 import { type ErrorData, toData } from '../../base/error-data.js'
 import { bucketReason, isBucketConflict } from '../../base/errors.js'
 import { unlessAborted } from '../../base/loop/abort.js'
@@ -10,8 +11,8 @@ import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
 import { within } from '../../base/loop/time.js'
 import { dateNow, stringifyJson } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import type { RecordedSettings } from '../../bucket/format.js'
+import { PROBLEM_CAUSES } from '../../bucket/problems.js'
 import { settingsAfter } from '../../bucket/recorded-settings.js'
 import { firstStatus, type UploadStatus } from '../../bucket/status.js'
 import type { Purge } from '../../bucket/tenure.js'
@@ -76,6 +77,7 @@ function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
 
 class ThreadBackup implements BucketBackup {
   formerUrl: string | undefined
+  keepsVersions = false
   readonly #context: EmbeddedContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
@@ -88,8 +90,6 @@ class ThreadBackup implements BucketBackup {
   #record: BucketRecord
   #status = firstStatus()
   #isStarted = false
-  /** The reason in the last warning, so that a lasting problem is reported only once. */
-  #warnedOf: string | undefined
   #compactions = 0
   #purges = 0
   #closingMs = FOREVER_MS
@@ -184,7 +184,7 @@ class ThreadBackup implements BucketBackup {
         savedIndex: () => this.#context.cluster?.savedIndex,
         noteBackup: async (index) => this.#context.cluster?.noteBackup(index),
       },
-      { isUploader: true },
+      { isUploader: true, conditions: this.#context.session.health.conditions },
     )
   }
 
@@ -192,6 +192,8 @@ class ThreadBackup implements BucketBackup {
   async #supervise(): Promise<never> {
     if (this.#supervisor.problem !== undefined) {
       void this.#worker.end()
+      // The new thread reports again what is still wrong.
+      for (const cause of PROBLEM_CAUSES) this.#context.session.health.conditions.end(cause)
       this.#worker = this.#startThread()
       const started = this.#worker.link.call('start', { ...this.#settings, previous: this.#status })
       if (this.#purges > this.#status.purged) void this.#purge()
@@ -264,9 +266,9 @@ class ThreadBackup implements BucketBackup {
       const endsHistory = !purge ? 'never' : isRoutine ? 'ifRemoved' : 'always'
       return { number, endsHistory, mark: await removalMark(this.#context), purgedMark }
     }
-    const purged = this.#recording
-      .run(describe)
-      .then((purge) => this.#worker.link.call('purge', purge))
+    const purged = this.#recording.run(describe).then(async (purge) => {
+      this.keepsVersions = await this.#worker.link.call('purge', purge)
+    })
     purged.catch(() => {})
     return purged
   }
@@ -314,15 +316,6 @@ class ThreadBackup implements BucketBackup {
     const { label: url } = this.#location
     if (this.#isStarted && status.hasHeld && (this.#record.isPending || this.#record.url !== url))
       this.#recording.run(() => this.#write(acceptedBy(url, this.#record))).catch(() => {})
-    const { problem } = status
-    const reason = problem && reasonOf(problem)
-    if (!this.#isStarted || reason === this.#warnedOf) return
-    this.#warnedOf = reason
-    if (problem !== undefined)
-      warn(
-        'TETRALOG_BUCKET',
-        `The backup ${status.isBehind && status.isBlocked ? 'is falling behind' : 'has a problem'}. ${problem.message}`,
-      )
   }
 
   setCloseTimeout(ms: number): void {
@@ -340,10 +333,8 @@ class ThreadBackup implements BucketBackup {
     await this.#recording.run(() => {})
     const { url, lagMs } = this.stats()
     if (lagMs === 0) return
-    warn(
-      'TETRALOG_BUCKET',
-      `The store closed before its last writes reached ${url}. Keep the directory: they are uploaded when it is next opened, unless another store has taken over.`,
-    )
+    const message = `The store closed before its last writes reached ${url}. Keep the directory: they are uploaded when it is next opened, unless another store has taken over.`
+    logLeftBehind({ code: 'BUCKET_FAILING', message })
   }
 }
 

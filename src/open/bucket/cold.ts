@@ -3,7 +3,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { refuseBuildFolder } from '../../base/build-folders.js'
-import { warn } from '../../base/warnings.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import { BUCKET_FILE, readBucketRecord } from '../../log/bucket-record.js'
 import {
@@ -33,10 +32,8 @@ function coldObjectsOf(location: BucketLocation): { objects: NativeObjects; star
         isEnding = true
       }
       worker = startBucketThread(location, { unusable })
-      void worker.failure.then(({ message }) => {
-        forget()
-        warn('TETRALOG_BUCKET', `${message} The next read of cold events restarts it.`)
-      })
+      // The next read of cold events starts a new thread.
+      void worker.failure.then(forget)
       worker.link.notify('serveColdReads', id)
     } catch {
       forget()

@@ -30,7 +30,7 @@ import { type OpenOptions, settings } from '../options.js'
 import { abandon, fillForOpening, fillVacant, install, isVacant, newStage } from '../staging.js'
 import { leaseHolderOf } from './claim.js'
 import { bucketSettings } from './options.js'
-import type { Downloaded } from './service.js'
+import type { Downloaded, Reached } from './service.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
 /** The download's share of a restore's progress. The rest is verification. */
@@ -49,6 +49,11 @@ export const publicPoint = (point: Point): RestorePoint => ({
   at: new Date(latestTime(point)),
 })
 
+const resultOf = ({ point, endedEarly }: Reached): RestorePoint => ({
+  ...publicPoint(point),
+  ...(endedEarly && { endedEarly }),
+})
+
 export async function restore(from: unknown, to: unknown, options: unknown): Promise<RestorePoint> {
   const { location } = bucketSettings(from, 'bucket')
   const fields = readFields(options ?? {}, 'options', ['asOf', 'integrity', 'signal', 'onProgress'])
@@ -63,24 +68,20 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
     }
     const target = bucketSettings(to, 'target').location
     if (target.kind === 'folder') refuseBuildFolder('bucket', target.path)
-    return publicPoint(await withThread(location, controls, (job) => job.copy(target, asOf)))
+    return resultOf(await withThread(location, controls, (job) => job.copy(target, asOf)))
   }
   if (/^s3:/i.test(String(to))) throw invalidArgument('target', 'is a bucket: pass it as { url }')
   const directory = resolve(directoryOf(to, 'target'))
   const integrity = given && (await unlessAborted(readIntegrity(given, directory), signal))
-  const fill = async (job: RestoreJob, upTo = asOf): Promise<Point> => {
+  const fill = async (job: RestoreJob, upTo = asOf): Promise<Reached> => {
     let lastAllowed = Number.POSITIVE_INFINITY
     const check = async (copy: StoreContext): Promise<void> => {
       if (given?.since !== undefined && given.since.size > 0) await compareSince(copy, given.since)
       if (upTo && 'time' in upTo) lastAllowed = await positionAt(copy.session, new Date(upTo.time))
     }
     const stage = await newStage(directory)
-    const { point, settings: recorded } = await job.download(
-      stage,
-      { asOf: upTo, keepsCold: false },
-      integrity,
-      check,
-    )
+    const reached = await job.download(stage, { asOf: upTo, keepsCold: false }, integrity, check)
+    const { point, settings: recorded } = reached
     // The points of earlier releases are dated by one clock only, so the events themselves have the last word.
     if (point.log.events - 1 > lastAllowed) return fill(job, { position: lastAllowed })
     await writeFile(join(stage, RESTORED_FILE), location.label, { flush: true })
@@ -90,10 +91,10 @@ export async function restore(from: unknown, to: unknown, options: unknown): Pro
       await writeBucketRecord(directory, { ...record, ...laterSettings({}, recorded, false) })
     }
     await install(stage, directory)
-    return point
+    return reached
   }
   const filling = fillVacant(directory, OCCUPIED, () => withThread(location, controls, fill))
-  return publicPoint(
+  return resultOf(
     await filling.catch((error: unknown) => Promise.reject(fromSystem(directory, error))),
   )
 }
@@ -233,10 +234,10 @@ export class RestoreJob {
     this.worker.link.notify('abort', undefined)
   }
 
-  async copy(to: BucketLocation, asOf: AsOf): Promise<Point> {
-    const { point } = await this.worker.link.call('copy', { to, asOf })
-    this.#finish(point)
-    return point
+  async copy(to: BucketLocation, asOf: AsOf): Promise<Reached> {
+    const reached = await this.worker.link.call('copy', { to, asOf })
+    this.#finish(reached.point)
+    return reached
   }
 
   async download(

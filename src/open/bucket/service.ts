@@ -4,7 +4,6 @@
 import { bucketError, closed, invalidArgument, isBucketConflict } from '../../base/errors.js'
 import { Link, type LinkPort } from '../../base/loop/link.js'
 import { now, wait } from '../../base/platform.js'
-import { isFirstWarningOf } from '../../base/warnings.js'
 import { PrefixCheck, type PrefixClaim } from '../../bucket/admission.js'
 import type { Bucket } from '../../bucket/backends/bucket.js'
 import { endFileCalls } from '../../bucket/backends/file-calls.js'
@@ -26,6 +25,7 @@ import {
   transfer,
 } from '../../bucket/plan.js'
 import { probe } from '../../bucket/probe.js'
+import { bucketProblem, type ProblemCause, type SetProblem } from '../../bucket/problems.js'
 import { Moment } from '../../bucket/source.js'
 import type { UploadStatus } from '../../bucket/status.js'
 import { takeOver } from '../../bucket/takeover.js'
@@ -34,6 +34,7 @@ import { TIMES } from '../../bucket/times.js'
 import { Uploader, type UploaderHooks, type UploaderSettings } from '../../bucket/uploader.js'
 import type { EntryId } from '../../log/calls.js'
 import { attach, type NativeStore } from '../../native/binding.js'
+import type { Problem } from '../../types/index.js'
 import { askVault } from './vault-channel.js'
 
 /** An existing store waits this long for its bucket to respond, and then opens anyway. */
@@ -52,7 +53,7 @@ export interface BucketParent {
   savedIndex(nothing: undefined): EntryId | undefined
   noteBackup(index: EntryId): Promise<void>
   progress(progress: TransferProgress): void
-  warn(message: string): void
+  setProblem(change: { readonly cause: ProblemCause; readonly problem: Problem | undefined }): void
 }
 
 export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
@@ -61,7 +62,12 @@ export interface UploadSettings extends Omit<UploaderSettings, 'times'> {
   readonly vaultChannel: string | undefined
 }
 
-export interface Downloaded extends RestoredPoint {
+export interface Reached extends RestoredPoint {
+  /** Whether the next points were left out because their time is in doubt. */
+  readonly endedEarly: boolean
+}
+
+export interface Downloaded extends Reached {
   readonly settings: RecordedSettings | undefined
 }
 
@@ -80,6 +86,7 @@ export class BucketService {
   /** Calls may arrive while the bucket is still opening, and must not be answered without the uploader. */
   #uploading: Promise<Uploader> | undefined
   #lease: HeldLease | undefined
+  readonly #reported = new Map<ProblemCause, string | undefined>()
 
   constructor(parent: LinkPort, location: BucketLocation) {
     this.#link = new Link<BucketParent>(parent, this)
@@ -98,14 +105,13 @@ export class BucketService {
     let mustWait = settings.isCommand
     const hooks: UploaderHooks = {
       report: (status) => link.notify('report', status),
-      warn: this.#warn,
+      setProblem: this.#setProblem,
       // The directory is probably outdated, so opening waits: a single write would prevent its update.
       onOtherWriter: () => {
         mustWait = true
       },
-      onWait: (reason, mayBeOwn) => {
+      onWait: (mayBeOwn) => {
         mustWait ||= !mayBeOwn
-        this.#warn(reason.message)
       },
       beforeSending: async (signal) => vaultChannel === undefined || askVault(vaultChannel, signal),
       async beforePinning() {
@@ -131,8 +137,10 @@ export class BucketService {
     await (await this.#uploading)?.upload(position)
   }
 
-  async purge(purge: Purge): Promise<void> {
+  /** Resolves with whether the bucket keeps old versions of what it has deleted. */
+  async purge(purge: Purge): Promise<boolean> {
     await (await this.#uploading)?.purge(purge)
+    return (await this.#opening).server?.keepsVersions === true
   }
 
   /** With `isClean`, first uploads what remains, and releases the lease. */
@@ -258,13 +266,7 @@ export class BucketService {
     return download.names
   }
 
-  async copy({
-    to,
-    asOf,
-  }: {
-    readonly to: BucketLocation
-    readonly asOf: AsOf
-  }): Promise<RestoredPoint> {
+  async copy({ to, asOf }: { readonly to: BucketLocation; readonly asOf: AsOf }): Promise<Reached> {
     const target = await openBucket(to)
     return this.#restore(asOf, (plan) => {
       // Format 1 dates its points by one clock only, and the events' own times can be checked only in a directory.
@@ -289,8 +291,10 @@ export class BucketService {
     return availablePoints(await this.#history())
   }
 
-  readonly #warn = (message: string): void => {
-    if (isFirstWarningOf(this, 'bucket', message)) this.#link.notify('warn', message)
+  readonly #setProblem: SetProblem = (cause, problem) => {
+    if (this.#reported.get(cause) === problem?.message) return
+    this.#reported.set(cause, problem?.message)
+    this.#link.notify('setProblem', { cause, problem })
   }
 
   #attach(key: string): NativeStore {
@@ -302,26 +306,28 @@ export class BucketService {
     return new BucketHistory(await this.#opening, this.#stop.signal)
   }
 
-  /** Waits for the lease, and warns about the reason for any delay, which would otherwise look like a hang. */
-  async #awaitFreeLease(own: Holder | undefined, warning?: string) {
-    const onWait = ({ message }: Error): void => this.#warn(warning ?? message)
-    return awaitFreeLease(await this.#opening, {
+  /** Waits for the lease, and reports the reason for any delay, which would otherwise look like a hang. */
+  async #awaitFreeLease(own: Holder | undefined, reason?: string) {
+    const onWait = ({ message }: Error): void =>
+      this.#setProblem('lease', bucketProblem(reason ?? message))
+    const lease = await awaitFreeLease(await this.#opening, {
       own,
       times: TIMES,
       signal: this.#stop.signal,
       onWait,
     })
+    this.#setProblem('lease', undefined)
+    return lease
   }
 
-  async #restore<T extends RestoredPoint>(asOf: AsOf, run: (plan: Plan) => Promise<T>): Promise<T> {
+  async #restore<T extends RestoredPoint>(
+    asOf: AsOf,
+    run: (plan: Plan) => Promise<T>,
+  ): Promise<T & Reached> {
     if (asOf === undefined) await awaitWholeHistory(await this.#history(), TIMES)
     return this.#transfer(asOf, async (plan) => {
       const reached = await run(plan)
-      if (plan.endsBeforeAmbiguousPoint)
-        this.#warn(
-          `The restore ends at position ${reached.point.log.events - 1}. The next points were made with a clock that was wrong, so they may be later than asOf. Pass a position to get one of them.`,
-        )
-      return reached
+      return { ...reached, endedEarly: plan.endsBeforeAmbiguousPoint }
     })
   }
 

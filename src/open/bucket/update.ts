@@ -1,10 +1,11 @@
 // Brings an outdated directory up to date from its bucket, as when a deployment is rolled back to the previous machine.
 // bucket/admission.ts decides whether a directory is outdated, which means that it has nothing to lose.
+
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { logResolved } from '../../base/conditions.js'
 import { bucketReason, fromNative, fromSystem, hasCode } from '../../base/errors.js'
 import { now, wait } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import { laterSettings } from '../../bucket/recorded-settings.js'
 import {
   type BucketRecord,
@@ -114,10 +115,8 @@ async function update(directory: string, options: UpdateOptions): Promise<boolea
       (name) =>
         ` Its folder ${name}/ may have data that was deleted since: remove it, or compact the store.`,
     )
-    warn(
-      'TETRALOG_BUCKET',
-      `Another directory has continued the store in ${bucket.location.label}, so ${directory} was brought up to date from there. It had nothing that the bucket lacks.${advice.join('')}`,
-    )
+    const message = `Another directory has continued the store in ${bucket.location.label}, so ${directory} was brought up to date from there. It had nothing that the bucket lacks.${advice.join('')}`
+    logResolved({ code: 'BUCKET_FAILING', message })
     return true
   })
 }

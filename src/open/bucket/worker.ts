@@ -1,5 +1,7 @@
 // Starts the thread that talks to a bucket, so that hashing and TLS never block the program.
+
 import type { Worker } from 'node:worker_threads'
+import { Conditions } from '../../base/conditions.js'
 import { bucketError, closed } from '../../base/errors.js'
 import { Link } from '../../base/loop/link.js'
 import { within } from '../../base/loop/time.js'
@@ -34,7 +36,7 @@ function milestoneOf(worker: Worker): { reached: Promise<void>; reach(): void } 
 export function startBucketThread(
   location: BucketLocation,
   parent: Partial<BucketParent>,
-  { isUploader = false } = {},
+  { isUploader = false, conditions = new Conditions() } = {},
 ): BucketWorker {
   const worker = startThread('bucket', location)
   // A thread for cold reads must outlive the 'exit' listeners, because they may call `appendSync()`.
@@ -48,7 +50,8 @@ export function startBucketThread(
       started.reach()
     },
     finished: finished.reach,
-    warn: (message: string) => warn('TETRALOG_BUCKET', message),
+    setProblem: ({ cause, problem }: Parameters<BucketParent['setProblem']>[0]) =>
+      conditions.set(cause, problem),
   })
   let hasEnded = false
   const failure = new Promise<Error>((resolve) => {
@@ -60,6 +63,9 @@ export function startBucketThread(
         'unreachable',
         `The thread for ${location.label} stopped: ${cause}.`,
       )
+      // A user's module can crash the thread. Otherwise only Tetralog's own code runs there.
+      if (hasCrashed)
+        warn(location.kind === 'module' ? 'TETRALOG_HANDLER_FAILED' : 'TETRALOG_BUG', error.message)
       resolve(error)
       link.fail(error)
     }

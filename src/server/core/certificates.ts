@@ -2,16 +2,17 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createServer, type Server } from 'node:tls'
+import type { Conditions } from '../../base/conditions.js'
 import { invalidArgument } from '../../base/errors.js'
 import { clearInterval, dateNow, setInterval } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import type { ServeSettings } from '../../open/serve-options.js'
-import { readTexts, watchTexts } from './watched-files.js'
+import { fileProblem, readTexts, watchTexts } from './watched-files.js'
 
 /** Returns a TLS server whose handshakes always use the current files, and a function that stops watching them. */
 export async function tlsServer(
   files: NonNullable<ServeSettings['tls']>,
   pollMs: number,
+  conditions: Conditions,
 ): Promise<{ server: Server; stop: () => void }> {
   const paths = [files.cert, files.key, files.ca].filter((path) => path !== undefined)
   const server = createServer({
@@ -19,17 +20,22 @@ export async function tlsServer(
     requestCert: files.ca !== undefined,
     rejectUnauthorized: true,
   })
-  /** The validity period of the certificate in use. It is cleared after a warning, so that there is only one. */
+  /** The validity period of the certificate in use. */
   let validity: { from: number; to: number } | undefined
   const checkDates = (): void => {
     const time = dateNow()
-    if (validity === undefined || (validity.from <= time && time <= validity.to)) return
+    if (validity === undefined || (validity.from <= time && time <= validity.to)) {
+      conditions.end(server)
+      return
+    }
     const problem =
       time < validity.from
         ? `is not valid before ${new Date(validity.from).toISOString()}: check this machine's clock`
         : `expired at ${new Date(validity.to).toISOString()}: renew it`
-    validity = undefined
-    warn('TETRALOG_SERVER_FILE', `The certificate in ${files.cert} ${problem}. Clients refuse it.`)
+    conditions.raise(
+      server,
+      fileProblem(`The certificate in ${files.cert} ${problem}. Clients refuse it.`),
+    )
   }
   const use = ([cert = '', key = '', authorities]: readonly string[]): void => {
     const ca = authorities === undefined ? undefined : trustedIn(authorities, files.ca)
@@ -50,7 +56,7 @@ export async function tlsServer(
   }
   const texts = await readTexts(paths)
   use(texts)
-  const stopWatching = watchTexts(paths, texts, pollMs, use)
+  const stopWatching = watchTexts(paths, texts, pollMs, conditions, use)
   const timer = setInterval(checkDates, pollMs).unref()
   const stop = (): void => {
     stopWatching()

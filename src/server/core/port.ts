@@ -1,5 +1,6 @@
 // Accepts connections for all protocols on one port. Without TLS, the first bytes of a connection distinguish HTTP/1 from
 // HTTP/2. With TLS, ALPN does.
+
 import { once } from 'node:events'
 import { createServer as createHttp1, type IncomingMessage, type ServerResponse } from 'node:http'
 import {
@@ -10,10 +11,10 @@ import {
 } from 'node:http2'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
+import type { Conditions } from '../../base/conditions.js'
 import { invalidArgument } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import { ServerConnection } from './connection.js'
 import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
@@ -52,6 +53,7 @@ export class Port {
   readonly #limits: Limits
   readonly #gate: AcceptGate
   readonly #tls: TlsServer | undefined
+  readonly #conditions: Conditions
   readonly #listeners: Server[] = []
   /** Keyed by address and port, which are all that a TCP socket has in common with the TLS socket that wraps it. */
   readonly #connections = new Map<string, ServerConnection>()
@@ -61,10 +63,17 @@ export class Port {
   #surplus = 0
   #onEmpty = ignore
 
-  constructor(responder: Responder, limits: Limits, gate: AcceptGate, tls: TlsServer | undefined) {
+  constructor(
+    responder: Responder,
+    limits: Limits,
+    gate: AcceptGate,
+    conditions: Conditions,
+    tls: TlsServer | undefined,
+  ) {
     this.#responder = responder
     this.#limits = limits
     this.#gate = gate
+    this.#conditions = conditions
     this.#tls = tls
     tls?.on('secureConnection', (socket: TLSSocket) => {
       const connection = this.#connections.get(addressesOf(socket))
@@ -177,8 +186,9 @@ export class Port {
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
     const listener = createServer(options, (socket) => this.#accept(socket))
     await once(listener.listen({ host, port, backlog: BACKLOG, exclusive: true }), 'listening')
-    listener.on('error', ({ message }) => {
-      warn('TETRALOG_SERVER_FAILED', `The server could not accept a connection: ${message}.`)
+    listener.on('error', (error) => {
+      const message = `The server cannot accept connections: ${error.message}. Check its limit of open files.`
+      this.#conditions.raise(this, { code: 'SERVER_FAILING', message })
     })
     this.#listeners.push(listener)
     return (listener.address() as AddressInfo).port
@@ -187,6 +197,7 @@ export class Port {
   #accept(socket: Socket): void {
     socket.on('error', ignore)
     this.#gate.accepted()
+    this.#conditions.end(this)
     const isSurplus = this.#connections.size - this.#surplus >= this.#limits.connections
     const isTooMany = isSurplus && this.#surplus >= this.#limits.refusedConnections
     const addresses = addressesOf(socket)

@@ -9,6 +9,7 @@ import {
   type JWTVerifyGetKey,
   jwtVerify,
 } from 'jose'
+import type { Conditions } from '../../base/conditions.js'
 import { describe } from '../../base/describe.js'
 import { stringifyJson } from '../../base/platform.js'
 import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
@@ -48,7 +49,7 @@ export class SignedTokens {
   }
 
   /** Reads the keys, now and whenever they change. A provider that is unavailable does not keep the server from starting. */
-  async follow(limits: Limits, onChange: () => void): Promise<void> {
+  async follow(limits: Limits, conditions: Conditions, onChange: () => void): Promise<void> {
     const { secret, jwks } = this.#settings
     const asSaved = (text: string): string => text
     const load = async (source: string, use: (text: string) => void): Promise<void> => {
@@ -58,14 +59,14 @@ export class SignedTokens {
         onChange()
       }
       if (isKeySetUrl(source)) {
-        this.#fetcher = new KeySetFetcher(source, limits, take)
+        this.#fetcher = new KeySetFetcher(source, limits, conditions, take)
         void this.#fetcher.refresh()
         return
       }
       const texts = await readTexts([source], asSaved)
       take(texts.join())
       const takeAll = (all: string[]): void => take(all.join())
-      this.#watches.push(watchTexts([source], texts, limits.pollMs, takeAll, asSaved))
+      this.#watches.push(watchTexts([source], texts, limits.pollMs, conditions, takeAll, asSaved))
     }
     if (secret !== undefined) {
       await load(secret, (text) => {
@@ -74,7 +75,7 @@ export class SignedTokens {
     }
     if (jwks !== undefined) {
       await load(jwks, (text) => {
-        this.#keySet = createLocalJWKSet(keySetIn(text, jwks))
+        this.#keySet = createLocalJWKSet(keySetIn(text, jwks, conditions))
       })
     }
   }

@@ -2,14 +2,15 @@
 
 import { createPublicKey, type JsonWebKey } from 'node:crypto'
 import type { JSONWebKeySet, JWK } from 'jose'
+import type { Conditions } from '../../base/conditions.js'
 import { decodedText, NOT_TEXT } from '../../base/decoding.js'
 import { isRecord } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { plainText } from '../../base/plain-text.js'
 import { clearTimeout, now, parseJson, pause, setTimeout } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
 import { isKeySetUrl } from '../../open/serve-options.js'
 import type { Limits } from './limits.js'
+import { fileProblem } from './watched-files.js'
 
 /** What RFC 7518 asks for. Anybody who has one token can try to guess a shorter secret, without asking the server. */
 const MIN_SECRET_BYTES = 32
@@ -32,8 +33,8 @@ export function secretsIn(text: string, path: string): [Uint8Array, ...Uint8Arra
 
 const MAKE_SECRET = "'openssl rand -hex 32' makes a good one"
 
-/** Parses a key set. Its errors never quote the text, which may be a private key. */
-export function keySetIn(text: string, source: string): JSONWebKeySet {
+/** Parses a key set, and reports a key that cannot be used. Its errors never quote the text, which may be a private key. */
+export function keySetIn(text: string, source: string, conditions: Conditions): JSONWebKeySet {
   const refuse = (problem: string): Error =>
     invalidArgument('options.jwt.jwks', `names ${source}, which ${problem}`)
   let keys: JSONWebKeySet['keys'] | undefined
@@ -53,8 +54,12 @@ export function keySetIn(text: string, source: string): JSONWebKeySet {
   const problem = wrong && `key number ${keys.indexOf(wrong) + 1} ${problemOf(wrong)}`
   if (usable.length < fewest)
     throw refuse(`has no key that verifies tokens: ${problem ?? 'all are for encryption'}`)
-  if (problem !== undefined)
-    warn('TETRALOG_SERVER_FILE', `In ${source}, ${problem}. Tokens that it signs are refused.`)
+  if (problem === undefined) conditions.end(source)
+  else
+    conditions.raise(
+      source,
+      fileProblem(`In ${source}, ${problem}. Tokens that it signs are refused.`),
+    )
   return { keys: usable }
 }
 
@@ -90,21 +95,22 @@ function problemOf(key: JWK): string | undefined {
 export class KeySetFetcher {
   readonly #url: string
   readonly #limits: Limits
+  readonly #conditions: Conditions
   readonly #take: (text: string) => void
   readonly #stop = new AbortController()
   #timer: NodeJS.Timeout | undefined
   #fetching: Promise<boolean> | undefined
   #endedAt = Number.NEGATIVE_INFINITY
   #text: string | undefined
-  #isFailing = false
   #waiting = 0
   /** Whether a request has already been sent. Its response may lack a key that was published since. */
   isDownloading = false
 
   /** `take` gets each text that differs from the last one, and throws if it is invalid. */
-  constructor(url: string, limits: Limits, take: (text: string) => void) {
+  constructor(url: string, limits: Limits, conditions: Conditions, take: (text: string) => void) {
     this.#url = url
     this.#limits = limits
+    this.#conditions = conditions
     this.#take = take
   }
 
@@ -143,22 +149,18 @@ export class KeySetFetcher {
       const text = await download(this.#url, request.signal)
       if (text !== this.#text) this.#take(text)
       this.#text = text
-      this.#isFailing = false
+      this.#conditions.end(this)
+      return true
     } catch (error) {
       const { message } = ((error as Error).cause ?? error) as Error
-      if (!this.#isFailing && !stopped.aborted) {
-        warn(
-          'TETRALOG_SERVER_FILE',
-          `The keys at ${this.#url} cannot be fetched (${message}). The server keeps using those that it has, and tries again.`,
-        )
-      }
-      this.#isFailing = true
+      const problem = `The keys at ${this.#url} cannot be fetched (${message}). The server keeps using those that it has, and tries again.`
+      if (!stopped.aborted) this.#conditions.raise(this, fileProblem(problem))
+      return false
     } finally {
       clearTimeout(timeout)
       stopped.removeEventListener('abort', abort)
       request.abort()
     }
-    return !this.#isFailing
   }
 }
 

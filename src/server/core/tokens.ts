@@ -1,11 +1,12 @@
 // Static tokens: those in the token file, the generated token, and the token that cluster nodes share.
+
 import { hash } from 'node:crypto'
+import type { Conditions } from '../../base/conditions.js'
 import { invalidArgument } from '../../base/errors.js'
 import { PERMISSIONS, type Permission } from '../../base/permissions.js'
-import { warn } from '../../base/warnings.js'
 import { newToken } from './generated-token.js'
 import { comparableId, idsIn } from './revocations.js'
-import { readTexts, watchTexts } from './watched-files.js'
+import { fileProblem, readTexts, watchTexts } from './watched-files.js'
 
 export const TOKEN = /^[\w.~+/=-]{16,512}$/
 /** The form of a JWT. Its first part is a JSON object in base64. */
@@ -76,6 +77,7 @@ export class Tokens {
     path: string,
     pollMs: number,
     takesSigned: boolean,
+    conditions: Conditions,
     onChange: () => void,
   ): Promise<() => void> {
     const texts = await readTexts([path])
@@ -83,19 +85,20 @@ export class Tokens {
     if (mistakes.length > 0) {
       throw invalidArgument('options.tokens', `names ${path}, where ${mistakes[0]}`)
     }
-    const warnOf = (problem: string | undefined): void => {
-      if (problem !== undefined) warn('TETRALOG_SERVER_FILE', `In ${path}, ${problem}.`)
+    const report = (problem: string | undefined): void => {
+      if (problem === undefined) conditions.end(this)
+      else conditions.raise(this, fileProblem(`In ${path}, ${problem}.`))
     }
     this.#take(entries, names)
     this.revoked = revoked
-    warnOf(doubts[0])
-    return watchTexts([path], texts, pollMs, (changed) => {
+    report(doubts[0])
+    return watchTexts([path], texts, pollMs, conditions, (changed) => {
       // Apply the valid lines despite mistakes. Otherwise a typo would keep alive a token that was removed in the same edit.
       const { entries, names, revoked, mistakes, doubts } = entriesOf(changed.join(), takesSigned)
       this.#take(entries, names)
       this.revoked = revoked
       onChange()
-      warnOf(mistakes.length > 0 ? `${mistakes[0]}. Such lines do not count` : doubts[0])
+      report(mistakes.length > 0 ? `${mistakes[0]}. Such lines do not count` : doubts[0])
     })
   }
 

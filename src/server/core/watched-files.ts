@@ -2,10 +2,13 @@
 // unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
 import { readTextFile } from '../../base/bounded-reads.js'
+import type { Conditions } from '../../base/conditions.js'
 import { fromSystem } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { plainText } from '../../base/plain-text.js'
-import { warn } from '../../base/warnings.js'
+import type { Problem } from '../../types/index.js'
+
+export const fileProblem = (message: string): Problem => ({ code: 'SERVER_FILE', message })
 
 const reads = new Set<Promise<unknown>>()
 
@@ -30,12 +33,13 @@ export async function finishReads(): Promise<void> {
 
 /**
  * Calls `take` when the files have changed and two polls in a row agree, because a file may be half written. A failure to read
- * or apply them causes one warning. Returns a function that stops watching.
+ * or apply them is a problem until they are taken again. Returns a function that stops watching.
  */
 export function watchTexts(
   paths: readonly string[],
   first: readonly string[],
   pollMs: number,
+  conditions: Conditions,
   take: (texts: string[]) => void,
   normalise = plainText,
 ): () => void {
@@ -52,9 +56,10 @@ export function watchTexts(
     try {
       if (!Array.isArray(texts)) throw texts
       take(texts)
+      conditions.end(task)
     } catch (error) {
       const { message } = error as Error
-      warn('TETRALOG_SERVER_FILE', `${message} The server keeps using what it read before.`)
+      conditions.raise(task, fileProblem(`${message} The server keeps using what it read before.`))
     }
   }
   void task.run(() => look().then(() => pollMs), pollMs)

@@ -187,6 +187,7 @@ export const DELETION_ROUTES: readonly Route[] = [
           segments: COUNT,
           'bucketUntil?': about(TEXT, 'The time until which restore points keep purged data.'),
           'journalUntil?': about(TEXT, 'The time until which the journal keeps purged data.'),
+          'bucketKeepsVersions?': { type: 'boolean' },
           'filesLeft?': COUNT,
           'unreadableStates?': listOf(objectOf({ name: TEXT, 'entity?': TEXT, runtime: TEXT })),
           'keptFilters?': listOf(objectOf({ kind: TEXT, name: TEXT })),

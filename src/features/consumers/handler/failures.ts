@@ -7,11 +7,12 @@ import { hasCode } from '../../../base/errors.js'
 import { isPermanent, isRetryLater } from '../../../base/handler-errors.js'
 import { withheld } from '../../../base/impersonal.js'
 import { queueMicrotask } from '../../../base/platform.js'
-import { isFirstWarningOf, warn } from '../../../base/warnings.js'
+import { warn } from '../../../base/warnings.js'
 import type { KeyUse } from '../../../log/personal/read/key-use.js'
-import { isUndecryptable, SkippedEvents } from '../../../log/personal/read/undecryptable.js'
+import { isUndecryptable } from '../../../log/personal/read/undecryptable.js'
 import { asStored } from '../../../log/read/event.js'
 import type { Session } from '../../../log/read/session.js'
+import { SkippedEvents } from '../../../log/read/skipped-events.js'
 import type { Failure, RecordedEvent } from '../../../types/index.js'
 import { HOW_TO_READ } from '../encrypted-errors.js'
 import type { HandlerJob } from '../job.js'
@@ -53,16 +54,17 @@ export class FailureReports {
   readonly #name: string
   readonly #options: CheckedConsumerOptions
   readonly #skipped: SkippedEvents
+  readonly #warnedOf = new Set<string>()
   readonly #session: Session
 
   constructor({ name, options, context }: HandlerJob) {
     this.#session = context.session
     this.#name = name
     this.#options = options
-    this.#skipped = new SkippedEvents(`The consumer '${name}'`)
+    this.#skipped = new SkippedEvents(context.session)
   }
 
-  /** Returns true, and warns, if an event cannot be decrypted and its failure would hold up all other events. */
+  /** Returns true, and reports it, if an event cannot be decrypted and its failure would hold up all other events. */
   skips(event: RecordedEvent, error: unknown): boolean {
     const { order, onExhausted } = this.#options
     const isSkipped = (order === 'log' || onExhausted === 'stop') && isUndecryptable(error, event)
@@ -89,7 +91,8 @@ export class FailureReports {
   }
 
   #warnOnce(kind: 'failure' | 'parking', { event, error }: Failure, use: KeyUse): void {
-    if (!isFirstWarningOf(this, kind)) return
+    if (this.#warnedOf.has(kind)) return
+    this.#warnedOf.add(kind)
     // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = use !== undefined
     const text = isPrivate ? `${withheld(error)} ${HOW_TO_READ}` : textOf(error)

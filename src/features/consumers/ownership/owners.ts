@@ -247,7 +247,6 @@ export class ConsumerOwners {
     if (owner === undefined || !(this.#taken.has(name) || this.#mayReconnect(name, owner)))
       return undefined
     if (owner.holding.startsWith(REVOKED)) return owner
-    // With `startedAt`, this owner would be warned that the consumer runs twice in its process.
     return { holding: REVOKED + owner.holding, host: owner.host, pid: owner.pid }
   }
 

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../../../base/errors.js'
 import { randomInt } from '../../../base/platform.js'
-import { isFirstWarningOf, warn } from '../../../base/warnings.js'
+import { warn } from '../../../base/warnings.js'
 import { readEvents } from '../../../log/read/by-position.js'
 import { PARKED, shortened } from '../handler/failures.js'
 import type { LogConsumer } from '../run/consumer.js'
@@ -34,6 +34,7 @@ interface ActiveLease {
 
 export class EventLeases {
   readonly #consumer: LogConsumer
+  #hasWarned = false
   readonly #workers: Workers
   readonly #leaseMs: number
   readonly #sweepBy: (time: number) => void
@@ -233,7 +234,8 @@ export class EventLeases {
 
   /** Warns once per run. The reason must not quote a worker's message or a payload, which may be personal data. */
   warnOfParking(position: number, reason: string): void {
-    if (!isFirstWarningOf(this, 'parking')) return
+    if (this.#hasWarned) return
+    this.#hasWarned = true
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The consumer '${this.#consumer.state.name}' has given up on the event at position ${position}. ${reason} ${PARKED} This warning appears once, and consumers.parked() lists all such events.`,

@@ -2,7 +2,7 @@
 // options, and saves the record with which the run starts.
 
 import { isBucketUnavailable } from '../../../base/errors.js'
-import { hostname, pid, randomUUID, timeOrigin } from '../../../base/platform.js'
+import { hostname, pid, randomUUID } from '../../../base/platform.js'
 import { RESERVED_PREFIX } from '../../../base/system-events.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
@@ -45,7 +45,7 @@ export interface PreparedRun {
 }
 
 export function newOwner(): Owner {
-  return { holding: randomUUID(), host: hostname(), pid, startedAt: timeOrigin }
+  return { holding: randomUUID(), host: hostname(), pid }
 }
 
 /** Returns the entity that gets one event for each reset of a consumer with `again`. */

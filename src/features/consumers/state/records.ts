@@ -112,8 +112,6 @@ export interface Owner {
   readonly holding: string
   readonly host: string
   readonly pid: number
-  /** When its process started. Together with `pid`, this identifies the process. */
-  readonly startedAt?: number | undefined
 }
 
 export const encodeConsumer = (record: ConsumerRecord): Uint8Array => encodeRecord(record)
