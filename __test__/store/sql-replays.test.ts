@@ -53,6 +53,18 @@ async function filled(options = {}, path = temporaryFolder()) {
   return { store, table, ...tables }
 }
 
+test('a table that starts after a deletion is told of the next one', async () => {
+  const store = await openStore(temporaryFolder(), { durability: 'none' })
+  await store.append([named('a', 'a1'), named('b', 'b1'), named('c', 'c1')])
+  await store.delete('c')
+  const { start, calls, names } = namesIn(store)
+  const table = await start()
+  await table.upTo()
+  await store.delete('a')
+  await table.upTo()
+  expect([names(), calls]).toEqual(['b1', ['reset', 'a']])
+})
+
 const problemsOf = async (store: Store) =>
   (await store.problems()).filter(({ code }) => code === 'PROJECTION_OUTDATED')
 

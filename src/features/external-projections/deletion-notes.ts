@@ -16,6 +16,7 @@ import { LogQuery } from '../../log/read/query.js'
 import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { encodeRecord } from '../../log/state/records.js'
+import type { StateLog } from '../../log/state/state-log.js'
 import type { FencingToken } from '../../log/writer.js'
 import { digestOfMatch } from './options.js'
 import {
@@ -46,6 +47,18 @@ export interface PlannedRemoval {
 export type Notes = ReadonlyMap<string, Omit<DeletionNote, 'match'>>
 type Records = ReadonlyMap<string, TablesRecord>
 
+/** The number of commits at which a writer's state log had no tables. */
+const withoutTables = new WeakMap<StateLog, number>()
+
+/** Most stores have no tables, and listing them would take a third of a small deletion's time. */
+async function tablesIn(state: StateLog): Promise<Records> {
+  const { commits } = state
+  if (withoutTables.get(state) === commits) return new Map()
+  const records = await listTables(state)
+  if (records.size === 0 && !state.isReplicated) withoutTables.set(state, commits)
+  return records
+}
+
 /**
  * Stores the notes that `plan` returns, and then calls `commit`, which must be fenced with the tokens that it gets. No
  * other deletion comes between the two, so the notes have the right epoch. Those of a failed deletion are overwritten by
@@ -63,7 +76,7 @@ export function withNotes<T>(
   return snapshotLocks.run(`\0${TURN}`, async () => {
     for (; ; await wait(jittered(RETRY_MS))) {
       let turn = turnOf(await readTurn())
-      const records = await listTables(state)
+      const records = await tablesIn(state)
       try {
         if (records.size > 0 && state.isReplicated) {
           turn = turnOf(randomBytes(16))

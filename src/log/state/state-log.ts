@@ -79,6 +79,8 @@ function ignoreLoss(error: unknown): undefined {
 export class StateLog {
   /** Whether other nodes also set values, so that ordering writes in this process is not enough to prevent races. */
   readonly isReplicated: boolean
+  /** Counts the commits of this object that have ended, whether or not they succeeded. */
+  commits = 0
   readonly #session: Session
   readonly #native: Engine
   readonly #setValues: SetValues
@@ -381,7 +383,7 @@ export class StateLog {
       await this.#setValues(
         writes.flatMap(({ values }) => values),
         writes.flatMap(({ fencingTokens }) => fencingTokens),
-      )
+      ).finally(() => this.commits++)
       for (const { resolve } of writes) resolve()
     } catch (thrown) {
       const error = fromNative(thrown)
