@@ -79,6 +79,18 @@ test('without afterMs, a failure is logged at once, and is listed with its lates
   expect(listedIn.list()).toEqual([])
 })
 
+test('work that may no longer be retried after its backoff is no longer listed', async () => {
+  const listedIn = new Conditions()
+  const task = new Task({
+    backoff: [1, 1],
+    waiting: { text: 'It waits.', afterMs: 60_000 },
+    listedIn,
+  })
+  const mayRetry = () => task.problem === undefined
+  await expect(task.retry(async () => fail(), mayRetry)).rejects.toThrow('It is down.')
+  expect(listedIn.list()).toEqual([])
+})
+
 test('the earliest wake-up counts, and one during a step is not lost', async () => {
   const { time, task, times } = started(() => Number.POSITIVE_INFINITY)
   task.wake()

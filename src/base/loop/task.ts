@@ -124,8 +124,9 @@ export class Task {
         return result
       } catch (error) {
         if (mayRetry(error)) await this.backOff(error)
-        else this.#settings.listedIn?.end(this)
-        if (!mayRetry(error) || this.isStopped) throw error
+        if (mayRetry(error) && !this.isStopped) continue
+        this.#settings.listedIn?.end(this)
+        throw error
       }
     }
   }
