@@ -42,6 +42,17 @@ export async function dates(): Promise<void> {
   await typed.append({ ...event, payload: { uses: [] }, metadata: { at: new Date() } })
 }
 
+export async function collections(): Promise<void> {
+  const event = { entity: 'team:1', fact: 'formed' } as const
+  const checked = await Store.memory({ schemas: { formed: z.object({ ids: z.set(z.string()) }) } })
+  // @ts-expect-error the schema returns a Set
+  await checked.append({ ...event, payload: { ids: new Set(['a']) } })
+  const typed = await Store.memory<{ fact: 'formed'; payload: { roles?: Map<string, number> } }>()
+  await typed.append({ ...event, payload: {} })
+  // @ts-expect-error JSON has no Map
+  await typed.append({ ...event, payload: { roles: new Map<string, number>() } })
+}
+
 export async function everyCall(): Promise<void> {
   const store = await Store.open('data', { schemas, durability: 'interval' })
 

@@ -45,8 +45,9 @@ export type MemberType<E, K extends PropertyKey> = K extends keyof E ? E[K] : un
 type MemberOrAbsent<E, K extends string> = K extends keyof E
   ? Pick<E, K>
   : { readonly [P in K]?: undefined }
-/** Includes `true` if a type has a `Date` within its first levels. The limit lets a type be recursive. */
-export type HasDate<T, Levels extends 0[] = []> = 0 extends 1 & T
+type Collection = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
+/** Includes `true` if a type has a `Date`, a `Map` or a `Set` within its first levels. The limit lets a type be recursive. */
+export type HasRefused<T, Levels extends 0[] = []> = 0 extends 1 & T
   ? false
   : T extends Date
     ? true
@@ -54,24 +55,28 @@ export type HasDate<T, Levels extends 0[] = []> = 0 extends 1 & T
       ? false
       : T extends Uint8Array | { toJSON(...rest: never): unknown }
         ? false
-        : T extends readonly (infer Item)[]
-          ? HasDate<Item, [0, ...Levels]>
-          : T extends object
-            ? HasDate<T[keyof T], [0, ...Levels]>
-            : false
-/** A type with strings in place of its dates, because an append refuses a `Date`. */
-type WithoutDates<T> = true extends HasDate<T> ? DatesAsText<T> : T
-type DatesAsText<T> = T extends Date
+        : T extends Collection
+          ? true
+          : T extends readonly (infer Item)[]
+            ? HasRefused<Item, [0, ...Levels]>
+            : T extends object
+              ? HasRefused<T[keyof T], [0, ...Levels]>
+              : false
+/** A type with strings in place of its dates, and without its maps and sets, because an append refuses all three. */
+type WithoutRefused<T> = true extends HasRefused<T> ? RefusedReplaced<T> : T
+type RefusedReplaced<T> = T extends Date
   ? string
-  : T extends readonly (infer Item)[]
-    ? readonly WithoutDates<Item>[]
-    : { [K in keyof T]: WithoutDates<T[K]> }
+  : T extends Collection
+    ? never
+    : T extends readonly (infer Item)[]
+      ? readonly WithoutRefused<Item>[]
+      : { [K in keyof T]: WithoutRefused<T[K]> }
 /** The `payload` member that `append()` accepts. For a schema, that is its input type, not its output type. */
 type AppendedPayload<E> = E extends ErasedMarker
   ? never
   : '~input' extends keyof E
     ? PayloadMember<E['~input'] extends readonly [infer I] | undefined ? I : never>
-    : WithoutDates<MemberOrAbsent<E, 'payload'>>
+    : WithoutRefused<MemberOrAbsent<E, 'payload'>>
 /** A `payload` member, which is optional if it may be `undefined`. */
 type PayloadMember<P> = undefined extends P ? { readonly payload?: P } : { readonly payload: P }
 
@@ -143,7 +148,7 @@ export interface Envelope {
  */
 export type NewEvent<E extends EventType = EventType> = E extends EventType
   ? Envelope & { readonly fact: E['fact'] } & AppendedPayload<E> &
-      WithoutDates<MemberOrAbsent<E, 'metadata'>>
+      WithoutRefused<MemberOrAbsent<E, 'metadata'>>
   : never
 
 /**

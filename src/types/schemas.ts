@@ -1,5 +1,5 @@
 // Payload schemas, and the event types that are inferred from them.
-import type { AnyEvents, Bytes, EventType, HasDate } from './events.js'
+import type { AnyEvents, Bytes, EventType, HasRefused } from './events.js'
 import type { CheckedDeclaration, DeclarationOf, Personal, WithPersonal } from './personal.js'
 
 /**
@@ -44,8 +44,8 @@ export type Schemas = { readonly [fact: string]: StandardSchemaV1 & { readonly a
 type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['input']
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
 type AcceptedInput<S extends StandardSchemaV1> =
-  true extends HasDate<OutputOf<S>>
-    ? 'The schema returns a Date, which an append refuses. Let it return a string, as z.iso.datetime() does.'
+  true extends HasRefused<OutputOf<S>>
+    ? 'The schema returns a Date, a Map or a Set, which an append refuses. Let it return JSON, as z.iso.datetime() and z.array() do.'
     : InputOf<S>
 
 /**
@@ -53,7 +53,7 @@ type AcceptedInput<S extends StandardSchemaV1> =
  * store. If the store declares personal data, pass that declaration too: `EventsOf<typeof schemas, typeof personal>`.
  *
  * `append()` accepts each schema's input type. Reads return its output type as JSON preserves it. That output must
- * have no `Date`.
+ * have no `Date`, `Map` or `Set`.
  *
  * @example
  * ```ts
