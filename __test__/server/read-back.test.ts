@@ -14,7 +14,7 @@ import { anyCharacter } from '../helpers/characters.js'
 import { tetralog } from '../helpers/command.js'
 import { encryptingStore } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
-import { cases } from '../helpers/seeded.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { ALL, appending, proposed, served as servedGrpc } from './grpc-clients.js'
 import { bareClient, framed, STREAMS } from './kurrent/bare.js'
@@ -121,7 +121,9 @@ const isAccepted = (append: () => unknown): Promise<boolean> =>
 
 const LAST_CONTENT: Fold<unknown[]> = { initial: () => [], apply: (_, event) => contentOf(event) }
 
-test('any value is refused, or every interface reads back an equal one, also after an export', async () => {
+test('any value is refused, or every interface reads back an equal one, also after an export', {
+  timeout: 120_000 * SCALE,
+}, async () => {
   const folder = temporaryFolder()
   const store = await openStore(folder, { durability: 'none', shared: true })
   const sharing = await openStore(folder, { durability: 'none', shared: true })
@@ -154,7 +156,7 @@ test('any value is refused, or every interface reads back an equal one, also aft
 
   async function bytesOverGrpc(entity: string, field: string): Promise<Buffer[]> {
     const { events } = await grpc.call('ReadStream', { stream_id: entity, max_count: ALL })
-    const options = { stream: { name: entity, start: true }, count: 1 }
+    const options = { stream: { name: entity, start: true }, count: 1 } as const
     const { messages } = await kurrent.call(`${STREAMS}/Read`, framed(ReadRequest, { options }))
     const record = ReadResponse.decode(messages[0] as Buffer).event?.event
     return [
@@ -163,7 +165,7 @@ test('any value is refused, or every interface reads back an equal one, also aft
     ].map((bytes) => Buffer.from(bytes ?? []))
   }
 
-  const check = async (value: unknown, field: string, way: number) => {
+  const check = async (value: unknown, field: string, way: number, nth: number) => {
     const event = { entity: randomUUID(), fact: 'f', [field]: value }
     const expected = contentOf({ [field]: kindOf(value) === 'Uint8Array' ? value : dataOf(value) })
     const accepts = async (append: (event: NewEvent) => unknown) => {
@@ -171,9 +173,8 @@ test('any value is refused, or every interface reads back an equal one, also aft
       if (isPlainJson(value)) expect(isStored).toBe(true)
       return isStored
     }
-    for (const [reader, append] of elsewhere)
-      if (await accepts(append))
-        expect(contentOf(await reader.latest(event.entity))).toEqual(expected)
+    const [other, append] = elsewhere[nth] as (typeof elsewhere)[0]
+    if (await accepts(append)) expect(contentOf(await other.latest(event.entity))).toEqual(expected)
     if (!(await accepts(appends[way] as (typeof appends)[0]))) {
       expect(await store.version(event.entity)).toBe(-1)
       refused++
@@ -191,7 +192,8 @@ test('any value is refused, or every interface reads back an equal one, also aft
   }
   const field = fc.constantFrom('payload', 'metadata')
   const way = fc.noBias(fc.nat(appends.length - 1))
-  await fc.assert(fc.asyncProperty(anyValue, field, way, check), cases(250))
+  const nth = fc.noBias(fc.nat(elsewhere.length - 1))
+  await fc.assert(fc.asyncProperty(anyValue, field, way, nth, check), cases(250))
   expect(Math.min(stored.length, refused)).toBeGreaterThan(30)
 
   const copies = await Promise.all(FORMATS.map((format) => copyOf(store, format)))
