@@ -1,5 +1,11 @@
 // Two releases whose schemas differ by a default, and one without schemas, replace each other and run side by side.
-import type { Fold, RecordedEvent, Schemas, Store } from '../../../index.js'
+import {
+  type Fold,
+  type RecordedEvent,
+  type Schemas,
+  type Store,
+  uuidFrom,
+} from '../../../index.js'
 import type { Machine, Mode } from '../machines.js'
 import { chance, pick } from '../random.js'
 import { fail, note, sleep } from '../scheduler.js'
@@ -65,6 +71,15 @@ export async function schemas(mode: Mode): Promise<void> {
     fail('an invalid event is stored')
   }
 
+  /** The seats of each append with an id that has resolved. */
+  const seatsById = new Map<string, number>()
+  async function appendWithId(store: Store): Promise<void> {
+    const [id, seats] = [uuidFrom(pick(['a', 'b', 'c', 'd', 'e', 'f'])), pick([1, 2])]
+    await store.append({ ...held(seats), entity: 'show:4', id })
+    if ((seatsById.get(id) ?? seats) !== seats) fail('an id is accepted with two payloads', id)
+    seatsById.set(id, seats)
+  }
+
   async function consume(store: Store): Promise<void> {
     const consumer = await store.consume('fees', {}, checkFee, { from: 'start', onRetry() {} })
     consumer.stopped.catch(() => {})
@@ -75,6 +90,8 @@ export async function schemas(mode: Mode): Promise<void> {
   function program(store: Store, machine: Machine): void {
     const release = running.get(machine) ?? 'none'
     world.repeat(400, () => world.attempt('append', () => store.append(held(1)), lacksSchemas))
+    const isTaken = (error: Failure) => lacksSchemas(error) || error.code === 'ERR_ID_CONFLICT'
+    world.repeat(500, () => world.attempt('repeat', () => appendWithId(store), isTaken))
     if (release !== 'none')
       world.repeat(600, () => world.attempt('refuse', () => appendInvalid(store), isInvalid))
     if (release !== 'newer') return
