@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Store } from '../../index.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import {
   eventually,
@@ -14,6 +15,7 @@ import {
   USER,
 } from '../helpers/journal-servers.js'
 import { hasOpenssl } from '../helpers/openssl.js'
+import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { certificateFor } from './certificate.js'
 import {
@@ -173,6 +175,23 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     expect(await warningsWith(`${host},${host}`)).toEqual([])
   })
 
+  test("fsync = off is unsafe, unless commits wait for Neon's storage", async () => {
+    const fsync = async (value: string) => {
+      await postgres.query(`ALTER SYSTEM SET fsync = ${value}`)
+      await postgres.query('SELECT pg_reload_conf()')
+      await eventually(async () =>
+        expect(await postgres.query('SHOW fsync')).toEqual([{ fsync: value }]),
+      )
+    }
+    await open(newName()).last()
+    onTestFinished(() => fsync('on').then(() => standbys('')))
+    await fsync('off')
+    const warnings = () => unsafe(() => open(newName()).last())
+    expect(await warnings()).toEqual([expect.stringContaining('power cut')])
+    await standbys('walproposer')
+    expect(await warnings()).toEqual([])
+  })
+
   test('roles that are published over HTTP lose the table, new or old, and other roles keep it', async () => {
     await postgres.query('CREATE DATABASE published')
     await postgres.query(`
@@ -222,6 +241,11 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
       await expect(last('?sslmode=verify-full', { rejectUnauthorized: false })).rejects.toThrow(
         /self.signed/,
       )
+      const connectionString = `${postgres.connectionString}?sslmode=verify-full`
+      const journal = postgresJournal({ connectionString, name: newName() })
+      await expect(
+        Store.open(temporaryFolder(), { journal, journalTimeoutMs: 1000 }),
+      ).rejects.toThrow(/sslrootcert=FILE(?!.*credentials)/)
     },
   )
 

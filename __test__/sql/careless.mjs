@@ -177,6 +177,17 @@ const FORMS = {
     },
     'unsent in a schema': (trx, n, isFirst) =>
       (!isFirst || trx.withSchema('a').schema.dropTable('b')) && insert(trx, n),
+    async 'shared builders'(trx, n) {
+      trx.updateTable('lines').where('n', '=', n)
+      trx.insertInto('lines')
+      trx.schema.alterTable('lines')
+      await insert(trx, n)
+    },
+    async 'unsent from a shared builder'(trx, n, isFirst) {
+      const update = trx.updateTable('lines')
+      if (isFirst) update.set({ n })
+      await insert(trx, n)
+    },
     async 'schema changes'(trx, n) {
       await trx.schema.createTable('other').addColumn('a', 'text').execute()
       await trx.executeQuery(trx.schema.alterTable('other').addColumn('b', 'text').compile())

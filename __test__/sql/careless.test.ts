@@ -40,6 +40,8 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
     ...(setup.builder === 'kysely' && {
       'unsent table': retried,
       'unsent in a schema': retried,
+      'shared builders': applied,
+      'unsent from a shared builder': retried,
       'schema changes': applied,
     }),
   })

@@ -110,3 +110,36 @@ describe.each([
     expect(await listed(store)).toMatchObject([{ error: expect.stringContaining('was erased') }])
   })
 })
+
+const refused = (address: string) =>
+  Object.assign(new Error(`connect ECONNREFUSED ${address}`), { code: 'ECONNREFUSED' })
+const circular = new Error('again')
+circular.cause = circular
+
+test.each<[string, unknown, string | RegExp]>([
+  ['code', Object.assign(new Error('No.'), { code: 'E42' }), 'No. (E42)'],
+  [
+    'cause',
+    new TypeError('fetch failed', { cause: refused('a') }),
+    'fetch failed, caused by: connect ECONNREFUSED a',
+  ],
+  [
+    'errors',
+    new AggregateError([refused('a'), refused('b')]),
+    'connect ECONNREFUSED a; connect ECONNREFUSED b',
+  ],
+  [
+    'cause after a long message',
+    new Error('x'.repeat(5000), { cause: refused('a') }),
+    /ECONNREFUSED a$/,
+  ],
+  ['class, if it has nothing else', new RangeError(), 'RangeError'],
+  ['message once', circular, 'again'],
+])("a dead letter has the error's %s", async (_, error, reason) => {
+  const store = await openStore(temporaryFolder())
+  await store.append(mail('a'))
+  const fail = () => Promise.reject(error)
+  await (await store.consume('c', { fact: 'mail' }, fail, { ...QUIET, attempts: 1 })).upTo()
+  const expected = typeof reason === 'string' ? reason : expect.stringMatching(reason)
+  expect(await listed(store)).toMatchObject([{ error: expected }])
+})

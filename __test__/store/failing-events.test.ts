@@ -76,7 +76,7 @@ describe.each(KINDS)('%s', (_, kind) => {
     expect(heard).toEqual(Array(30).fill('parked'))
     expect(await store.consumers.parked('c').first()).toMatchObject({
       attempts: 1,
-      error: 'declined',
+      error: 'declined, caused by: 402',
     })
   })
 

@@ -74,3 +74,20 @@ test.each([0, 16_350, 16_384, 70_000, 300_000])(
     }
   },
 )
+
+const LINE = '{"entity":"a","fact":"f"}\n'
+
+test.each([
+  ['zeros', Buffer.from(LINE), 0],
+  ['spaces', Buffer.from(LINE), 0x20],
+  ['zeros after gzip data', gzipSync(LINE), 0],
+])('endless %s are refused', { tags: 'slow' }, async (_, start, byte) => {
+  async function* endless() {
+    yield start
+    for (const filler = Buffer.alloc(1 << 20, byte); ; ) yield filler
+  }
+  await expect((await memoryStore()).import(endless())).rejects.toMatchObject({
+    code: 'ERR_IMPORT',
+    message: expect.stringContaining('64 MiB'),
+  })
+})

@@ -293,7 +293,7 @@ test('the error that is reported has the reason which a query builder has wrappe
   const { consumer } = await counting(store, database, { apply, onRetry() {} })
   await eventually(async () =>
     expect((await store.consumers.get(consumer))?.error).toContain(
-      'position 0: no such table; Failed query',
+      'position 0: Failed query, caused by: no such table',
     ),
   )
 })

@@ -26,6 +26,9 @@ export function unavailable(journal: Journal, cause: unknown): JournalError {
   const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'the call failed').replace(/\.$/, '')
   const outage = `${nameOf(journal)} is unavailable: ${why}.`
+  // The journal's own advice is better than any that a caller could add.
+  const { advice } = Object(cause)
+  if (typeof advice === 'string') return journalError('away', `${outage} ${advice}`)
   const error = journalError('away', `${outage} ${RETRY}`)
   return Object.defineProperty(error, 'outage', { value: outage })
 }

@@ -12,6 +12,7 @@ import type { Journal, JournalItem } from '../types/cluster.js'
 import { addressOf, clientOptions, ESCAPING, journalName, plainObject } from './arguments.js'
 import {
   type ConnectContext,
+  ConnectError,
   hashOf,
   ITEM_MAX_BYTES,
   type JournalConnection,
@@ -141,13 +142,14 @@ async function dial(
           signal.addEventListener('abort', () => void client.close())
           return [server, client]
         },
-        (error) => Promise.reject(new Error(`${server.host}: ${reasonOf(error)}`)),
+        (error) => Promise.reject({ server, error }),
       )
     attempts.push(attempt)
     await Promise.race([Promise.any(attempts).catch(() => {}), pause(HEAD_START_MS)])
   }
   return Promise.any(attempts).catch(({ errors }: AggregateError) => {
-    throw new Error(errors.map(reasonOf).join('; '))
+    const failures = errors.map((one) => [one.server?.host ?? 'NATS', one.error ?? one] as const)
+    throw new ConnectError(failures, 'with the option tls: { caFile }, or in NODE_EXTRA_CA_CERTS')
   })
 }
 

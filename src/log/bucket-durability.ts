@@ -14,6 +14,8 @@ import {
 import { unlessAborted } from '../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../base/loop/task.js'
 import { within } from '../base/loop/time.js'
+import { now } from '../base/platform.js'
+import { noteAbortedWrite } from '../base/stalled-writes.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { oneOf } from '../base/validate/options.js'
 import type { DeliveryDurability, Receipt } from '../types/index.js'
@@ -150,8 +152,10 @@ export class BucketDurability {
     try {
       const receipt = await append()
       const position = receipt?.count ? receipt.lastPosition : undefined
+      const since = now()
       await Promise.resolve(unlessAborted(this.confirm(position), signal)).catch(
         (error: unknown) => {
+          if (signal?.aborted) noteAbortedWrite(signal, since)
           if (position === undefined) throw error
           throw signal?.aborted ? appendAborted(signal.reason, 'unknown') : storedLocally(error)
         },

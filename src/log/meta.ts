@@ -1,5 +1,6 @@
 // Implements `store.meta`, which keeps the application's small values as JSON in the state log.
 
+import { withinNameLimit } from '../base/limits.js'
 import { parseJson } from '../base/platform.js'
 import { readFields } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
@@ -18,6 +19,8 @@ export function metaOf({ state, order }: StoreContext): Meta {
     async set(name, value) {
       const bytes = value === undefined ? undefined : new Uint8Array(encode(value, 'value'))
       const checked = wellFormed(name, 'name')
+      // An earlier release may have saved a longer name, which can still be read and removed.
+      if (bytes !== undefined) withinNameLimit(checked, 'name')
       return order.run(
         () => state.setAccepted({ kind: 'meta', name: checked, value: bytes, dependsOn: -1 }),
         { batch: 'meta' },

@@ -28,6 +28,19 @@ const BUILDS_KYSELY_WRITE = new Set<unknown>([
     `drop${kind}`,
   ]),
 ])
+const HAS_VALUES = /^(?:values|expression|defaultValues|select|\$call|\$if)$/
+const HAS_CHANGES = /^(?:set|\$call|\$if)$/
+/** These builders are no statement before one of the given methods, so a program may share one and leave it unused. */
+const COMPLETED_BY = new Map<unknown, RegExp>([
+  ['insert', HAS_VALUES],
+  ['insertInto', HAS_VALUES],
+  ['replaceInto', HAS_VALUES],
+  ['update', HAS_CHANGES],
+  ['updateTable', HAS_CHANGES],
+  ['mergeInto', /^(?:then[A-Z]|\$call$|\$if$)/],
+  ['createTable', /^(?:addColumn|as|\$call)$/],
+  ['alterTable', /./],
+])
 const USES_BUILDER = new Set<unknown>(['prepare', 'getSQL', 'stream'])
 /** The methods that only free something, which is allowed at any time. */
 const FREES = new Set<unknown>(['finalize', 'return', Symbol.dispose])
@@ -51,6 +64,12 @@ function isHandle(value: unknown): value is object {
   )
 }
 
+/** Returns the methods of which a new builder needs one. Knex's `insert()` and `update()` take the values themselves. */
+function lackOf(name: unknown, builder: object): RegExp | undefined {
+  const isWhole = BUILDS_WRITE.has(name) && !('values' in builder || 'set' in builder)
+  return isWhole ? undefined : COMPLETED_BY.get(name)
+}
+
 /** The key under which a proxy gives its handler. A WeakMap would cost more than the proxy itself. */
 const WRAPPER = Symbol('wrapper')
 const READS = /^\s*select\b/i
@@ -62,8 +81,11 @@ class Wrapper implements ProxyHandler<object> {
   readonly #isConnection: boolean
   /** The entry of `unsent` that this builder continues. */
   readonly #write: object | undefined
+  /** Set while this builder is not yet a statement: the methods that make it one. */
+  readonly #lack: RegExp | undefined
 
-  constructor(gate: Gate, real: object, isConnection: boolean, write?: object) {
+  constructor(gate: Gate, real: object, isConnection: boolean, write?: object, lack?: RegExp) {
+    this.#lack = lack
     this.#gate = gate
     this.#real = real
     this.#isConnection = isConnection
@@ -137,13 +159,18 @@ class Wrapper implements ProxyHandler<object> {
       if (control) return this.#asControl(result, control)
     }
     // A builder that returns itself keeps its proxy, which could not report that the write has run.
-    const beginsWrite =
+    const beginsBuilder =
       result !== this.#real &&
       write === undefined &&
       (BUILDS_KYSELY_WRITE.has(name) || (this.#isConnection && BUILDS_WRITE.has(name)))
+    const lack = beginsBuilder ? lackOf(name, result) : this.#lack
+    const beginsWrite = beginsBuilder
+      ? lack === undefined
+      : result !== this.#real && lack?.test(String(name)) === true
     if (beginsWrite) write = result
     if (write && (beginsWrite || (wasUnsent && !USES_BUILDER.has(name)))) gate.unsent.add(write)
-    return result === this.#real ? this.proxy : new Wrapper(gate, result, false, write).proxy
+    if (result === this.#real) return this.proxy
+    return new Wrapper(gate, result, false, write, write ? undefined : lack).proxy
   }
 
   /** Wraps a prepared `BEGIN`, `COMMIT` or `ROLLBACK` of SQLite, so that running it sends its text. */

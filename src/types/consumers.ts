@@ -389,7 +389,7 @@ export interface Parked {
   /** The number of attempts that were made. */
   readonly attempts: number
   /**
-   * The message of the last failure. With `encryption`, it is erased with the one subject whose data the attempt used,
+   * The message of the last failure, with what the error's `code`, `errors` and `cause` add to it. With `encryption`, it is erased with the one subject whose data the attempt used,
    * or else by the next erasure. It is also erased when the event, or an earlier one of its entity, is deleted or redacted.
    */
   readonly error: string

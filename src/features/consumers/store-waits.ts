@@ -5,6 +5,7 @@ import { fromData, isLogReplaced } from '../../base/error-data.js'
 import { TetralogError } from '../../base/errors.js'
 import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
+import { hasEndedStalledWrite } from '../../base/stalled-writes.js'
 import type { Session } from '../../log/read/session.js'
 import type { Deferral } from './run/retries.js'
 import type { StoreWait } from './state/key.js'
@@ -42,16 +43,19 @@ function willPass(error: TetralogError): boolean {
 
 /**
  * Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery.
- * With a `session`, a timeout during an outage counts as that outage, because a handler may give up before the store does.
+ * A handler may give up before the store does. So a timeout counts if it has ended a stalled write, and with a `session`,
+ * also during an outage.
  */
 export function passingErrorIn(thrown: unknown, session?: Session): TetralogError | undefined {
   if (isPermanent(thrown)) return undefined
   const passingIn = (error: unknown): TetralogError | undefined => {
     const causes = causesOf(error)
     const own = causes.find((one) => one instanceof TetralogError && willPass(one))
-    return (
-      (own as TetralogError) ?? (session && causes.some(isTimeout) ? outageOf(session) : undefined)
-    )
+    if (own !== undefined) return own as TetralogError
+    const timeout = causes.find(isTimeout)
+    if (timeout && hasEndedStalledWrite(timeout))
+      return timedOut('it waited for the store to write.')
+    return timeout && session && outageOf(session)
   }
   const all = thrown instanceof AggregateError ? [...thrown.errors].map(passingIn) : []
   return passingIn(thrown) ?? (all.includes(undefined) ? undefined : all[0])
@@ -63,7 +67,11 @@ const isTimeout = (error: object): boolean =>
 function outageOf({ health, keys }: Session): TetralogError | undefined {
   const problem = health.problem ?? keys?.vaultProblem
   if (problem === undefined) return undefined
-  const message = `A handler timed out while the store or its vault was unavailable. ${problem}`
+  return timedOut(`the store or its vault was unavailable. ${problem}`)
+}
+
+function timedOut(during: string): TetralogError {
+  const message = `A handler timed out while ${during}`
   return fromData({ code: 'ERR_UNREACHABLE', message, retryable: true }) as TetralogError
 }
 

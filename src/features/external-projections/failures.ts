@@ -1,5 +1,6 @@
 // Counts and reports the failed attempts of a projection into another database.
 
+import { reasonOf } from '../../base/causes.js'
 import { framesOf, messageOf } from '../../base/describe.js'
 import { impersonalSummary, withheld } from '../../base/impersonal.js'
 import { backoffMs } from '../../base/loop/task.js'
@@ -16,15 +17,6 @@ const BACKOFF = [100, 5000] as const
  */
 const ATTEMPTS_BEFORE_WARNING = 5
 const MAX_MESSAGE_LENGTH = 1000
-
-function reasonOf(error: unknown): string {
-  // Query builders wrap the driver's error, which has the reason. A failure to connect to several addresses has only a
-  // code.
-  const { cause } = Object(error)
-  return (cause === undefined ? [error] : [cause, error])
-    .map((one) => messageOf(one) || String(Object(one).code))
-    .join('; ')
-}
 
 export class ProjectionFailures {
   /** The number of consecutive failures. */
@@ -56,7 +48,7 @@ export class ProjectionFailures {
           : event === undefined
             ? `The database rejected the transaction for the events from position ${from}`
             : `apply() failed for the event at position ${event.position}`
-    const reason = reasonOf(error).slice(0, MAX_MESSAGE_LENGTH)
+    const reason = reasonOf(error, messageOf).slice(0, MAX_MESSAGE_LENGTH)
     const keys = this.#keys
     const isEncrypted = keys !== undefined && (event !== undefined || !isOutage)
     const isPlain = tracked !== undefined && tracked.use === undefined

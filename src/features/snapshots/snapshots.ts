@@ -14,6 +14,7 @@ import {
   stateUnreadable,
   wrapThrown,
 } from '../../base/errors.js'
+import { withinNameLimit } from '../../base/limits.js'
 import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
@@ -279,7 +280,10 @@ function checkSnapshot(snapshot: NewSnapshot, savedAt: number): SavedState {
   refuseUnknownKeys(snapshot, 'snapshot', KEYS)
   const { version, state, metadata, name, revision = 1 } = snapshot
   return {
-    name: name === undefined ? '' : snapshotName(name, 'snapshot.name'),
+    name:
+      name === undefined
+        ? ''
+        : withinNameLimit(snapshotName(name, 'snapshot.name'), 'snapshot.name'),
     revision: integer(revision, 'snapshot.revision', 0, MAX),
     version: integer(version, 'snapshot.version', 0, MAX),
     state,

@@ -3,8 +3,9 @@
 
 import { InputError } from '../../log/codec/input-error.js'
 import { findMistake, isOfWord, JsonScanner } from '../../log/codec/json-scanner.js'
+import { MAX_GAP_BYTES } from './gzip.js'
 import { offsetOfMember } from './json-text.js'
-import { UnreadableInput } from './text.js'
+import { LONG_GAP, UnreadableInput } from './text.js'
 
 /** Where an event of an import comes from. */
 export interface ImportOrigin {
@@ -94,6 +95,8 @@ class EventSplitter {
   /** The offset in the chunk that `#line` and `#column` refer to. */
   #counted = 0
   #endsWithReturn = false
+  /** How many bytes have been skipped since the last event. */
+  #gap = 0
   /** How many arrays are open around the events, and the location of the outermost one. */
   #lists = 0
   #listAt: [line: number, column: number] = [1, 1]
@@ -120,7 +123,7 @@ class EventSplitter {
     if (this.#start >= 0) this.#start = 0
     let at = 0
     while (at < chunk.length && this.#invalid === undefined) {
-      if (this.#start < 0) at = this.#skip(at)
+      if (this.#start < 0) at = this.#skipGap(at)
       else at = this.#wanted === undefined ? this.#read(at) : this.#readInvalid(at, this.#wanted)
     }
     if (this.#start >= 0) this.#keep(chunk.length)
@@ -151,6 +154,13 @@ class EventSplitter {
     const done = this.#done
     this.#done = []
     return done
+  }
+
+  #skipGap(from: number): number {
+    const end = this.#skip(from)
+    this.#gap += end - from
+    if (this.#gap > MAX_GAP_BYTES) throw new LocatedInputError(LONG_GAP, ...this.location)
+    return end
   }
 
   /** Skips the bytes between events. Returns the offset of the next event, or the end of the chunk. */
@@ -211,6 +221,7 @@ class EventSplitter {
     } else {
       const event = new EventText(bytes, ...this.#startAt)
       this.#done.push(event)
+      this.#gap = 0
       if (this.#wanted !== undefined) this.#invalid = event
     }
     this.#parts.length = 0

@@ -2,6 +2,12 @@
 // that only zeros are left over.
 import { createGunzip, type Gunzip } from 'node:zlib'
 
+/** The most zeros or white space that an import skips in a row, so that it ends on a source such as /dev/zero. */
+export const MAX_GAP_BYTES = 64 * 1024 * 1024
+
+/** Too many zeros follow the compressed data. */
+export class EndlessZeros extends Error {}
+
 /** Other bytes follow the zeros after the compressed data. */
 export class LeftOverBytes extends Error {}
 
@@ -31,6 +37,7 @@ async function feed(gunzip: Gunzip, chunks: AsyncIterable<Buffer>): Promise<bool
     const left = chunk.subarray(Math.max(gunzip.bytesWritten - offered, 0))
     if (left.some((byte) => byte !== 0)) return false
     offered += chunk.length
+    if (offered - gunzip.bytesWritten > MAX_GAP_BYTES) throw new EndlessZeros()
   }
   gunzip.end()
   return true

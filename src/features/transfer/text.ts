@@ -1,7 +1,7 @@
 // Converts an import's bytes to UTF-8 text. It decompresses gzip or zstd, and decodes what has a byte-order mark of UTF-16.
 import type { TextDecoder } from 'node:util'
 import { decoderFor, MARK_BYTES } from '../../base/decoding.js'
-import { gzipDecompressed, LeftOverBytes } from './gzip.js'
+import { EndlessZeros, gzipDecompressed, LeftOverBytes } from './gzip.js'
 import { InvalidZstd, isZstd, zstdDecompressed } from './zstd.js'
 
 /** The input, or a part of it, cannot be read as text. */
@@ -9,6 +9,8 @@ export class UnreadableInput extends Error {}
 
 /** The number of bytes needed to recognise a compression. */
 const SIGNATURE_BYTES = 4
+export const LONG_GAP =
+  'more than 64 MiB of zeros or white space have no event: check that this is the right file, and remove them'
 const DAMAGED =
   'the compressed data is damaged, ends too early or has other bytes after it: pack the file again'
 
@@ -49,6 +51,7 @@ async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer,
   try {
     yield* gzipDecompressed(chunks)
   } catch (error) {
+    if (error instanceof EndlessZeros) throw new UnreadableInput(LONG_GAP)
     if (error instanceof LeftOverBytes) {
       throw new UnreadableInput(
         'the compressed data is followed by zeros, and then by other bytes: if files were joined, import each by itself',

@@ -2,7 +2,7 @@
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { withinLimit } from '../../base/limits.js'
+import { withinLimit, withValueLimit } from '../../base/limits.js'
 import { integer, refuseUnknownKeys } from '../../base/validate/options.js'
 import type { Packer } from '../codec/packer.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
@@ -89,10 +89,12 @@ function refuseMistakenCondition(value: object, argument: string): void {
 
 /** Returns the filters of `match`, which is a filter, an object with `filters` such as a query, or a list of either. */
 export function matchFilters(match: unknown, argument: string): readonly CheckedFilter[] {
-  if (!Array.isArray(match)) return filtersOf(match, argument)
-  return Array.from(withinLimit(match, argument), (one: unknown, i) =>
-    filtersOf(one, `${argument}[${i}]`),
-  ).flat()
+  return withValueLimit(argument, () => {
+    if (!Array.isArray(match)) return filtersOf(match, argument)
+    return Array.from(withinLimit(match, argument), (one: unknown, i) =>
+      filtersOf(one, `${argument}[${i}]`),
+    ).flat()
+  })
 }
 
 function filtersOf(value: unknown, argument: string): readonly CheckedFilter[] {

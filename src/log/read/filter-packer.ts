@@ -1,5 +1,7 @@
 // Packs filters and restrictions for the engine.
 
+import { limitExceeded } from '../../base/errors.js'
+import { MAX_QUERY_VALUES } from '../../base/limits.js'
 import { FILTER_HAS, PATTERN_KIND, RANGE_HAS, RESTRICTION_HAS } from '../../native/layouts.js'
 import type { JsonMatch, Pattern } from '../../types/index.js'
 import { JsonWriter } from '../codec/json.js'
@@ -9,6 +11,11 @@ import type { CheckedFilter } from './checked-filter.js'
 
 /** A filter that matches nothing. */
 const NOTHING: CheckedFilter = Object.freeze({ fact: Object.freeze([]) })
+
+/** Twice what the longest list of the longest entities needs. */
+const MAX_BYTES = 128 * 1024 * 1024
+
+const sizeOf = (list: readonly unknown[] | undefined): number => list?.length ?? 0
 
 /**
  * Writes a list of alternative filters. An empty list must match nothing, but the engine would read it as everything.
@@ -20,9 +27,18 @@ export function writeFilters(packer: Packer, filters: readonly CheckedFilter[]):
     return
   }
   packer.u32(filters.length)
+  const start = packer.at
+  let values = 0
   for (const filter of filters) {
+    // A query's methods add one list to each of its filters, so the total is known only here.
+    const { entity, fact, scope, tags } = filter
+    values += sizeOf(entity) + sizeOf(fact) + sizeOf(scope) + sizeOf(tags?.any) + sizeOf(tags?.all)
+    if (values > MAX_QUERY_VALUES)
+      throw limitExceeded('filters', 'values', MAX_QUERY_VALUES, values)
     // Only a stored filter can have an empty `all`. It matches nothing, although the engine would find it true of every event.
     writeFilter(packer, filter.tags?.all?.length === 0 ? NOTHING : filter)
+    if (packer.at - start > MAX_BYTES)
+      throw limitExceeded('filters', 'bytes', MAX_BYTES, packer.at - start)
   }
 }
 

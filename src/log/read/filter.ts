@@ -7,7 +7,7 @@
 import { inspect } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument, wrapThrown } from '../../base/errors.js'
-import { withinLimit } from '../../base/limits.js'
+import { withinLimit, withValueLimit } from '../../base/limits.js'
 import { clockBound } from '../../base/validate/clock.js'
 import {
   endsInStar,
@@ -98,12 +98,14 @@ export function checkFilters(
   spelling = WRITTEN,
 ): readonly CheckedFilter[] {
   try {
-    if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument, spelling)])
-    return Object.freeze(
-      Array.from(withinLimit(value, argument), (filter: unknown, i) =>
-        checkFilter(filter, `${argument}[${i}]`, spelling),
-      ),
-    )
+    return withValueLimit(argument, () => {
+      if (!Array.isArray(value)) return Object.freeze([checkFilter(value, argument, spelling)])
+      return Object.freeze(
+        Array.from(withinLimit(value, argument), (filter: unknown, i) =>
+          checkFilter(filter, `${argument}[${i}]`, spelling),
+        ),
+      )
+    })
   } catch (error) {
     throw wrapThrown(argument, error)
   }

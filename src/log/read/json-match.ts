@@ -2,7 +2,7 @@
 
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { withinLimit } from '../../base/limits.js'
+import { countValues, withinLimit } from '../../base/limits.js'
 import { isDateValue } from '../../base/validate/clock.js'
 import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
@@ -85,6 +85,7 @@ function checkMembers(
   if (keys.length === 0) {
     throw invalidArgument(argument, 'has no members: leave it out to match every event')
   }
+  countValues(keys.length)
   // No spread, because V8 makes a new hidden class each time that it freezes the result of one.
   const copy: Record<string, JsonMatch[string]> = {}
   for (const key of keys) {

@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
+import { reasonOf } from '../../../base/causes.js'
 import { framesOf } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
 import { isPermanent, isRetryLater } from '../../../base/handler-errors.js'
@@ -26,7 +27,7 @@ export const PARKED = 'The event is parked until you call consumers.retry() or s
 export const shortened = (message: string): string => message.slice(0, 1000).toWellFormed()
 
 export const textOf = (error: unknown): string =>
-  shortened(isNativeError(error) ? error.message : inspect(error, { depth: 0 }))
+  shortened(reasonOf(error, (value) => inspect(value, { depth: 0 })))
 
 /** Classifies a handler's error for the retry policy. See `Cause` in `run/retries.ts`. */
 export function causeOf(error: unknown, event: RecordedEvent): 'permanent' | 'event' | 'unknown' {

@@ -154,6 +154,7 @@ export class Retries {
   succeeded(key: Key): void {
     const { schedule, waiting } = this.#state
     waiting.noteSuccess()
+    if (key.record?.wait !== undefined) waiting.wake()
     this.outage.succeeded(key.attempts === 0)
     schedule.done(key)
     if (this.#isAnnounced) this.#publish('resume', { position: schedule.checkpoint })
@@ -177,7 +178,12 @@ export class Retries {
     const since = key.record?.wait?.since ?? now
     const grown = jittered(Math.min(2 * (now - since), longestMs))
     const dueAt = now + Math.ceil(Math.max(retryAfterMs, grown, 1))
-    this.#postpone(key, { dueAt, isDeferred: undefined, wait: { reason, since }, failedUpTo })
+    this.#postpone(key, {
+      dueAt,
+      isDeferred: undefined,
+      wait: { ...key.record?.wait, reason, since },
+      failedUpTo,
+    })
   }
 
   #postpone(key: Key, when: Pick<KeyRecord, 'dueAt' | 'isDeferred' | 'wait' | 'failedUpTo'>): void {

@@ -40,6 +40,8 @@ export interface Backfill {
 export interface StoreWait {
   readonly reason: string
   readonly since: number
+  /** Set once the success of another waiting event has made this one due. */
+  readonly wasWoken?: true
 }
 
 /** What the state log holds for a waiting key. It is stored as JSON, so a change needs a step in `upgrades.ts`. */

@@ -235,6 +235,18 @@ export class WaitingKeys {
     for (const key of this.#parked.values()) if (key.record?.isAlone) this.#giveSecondChance(key)
   }
 
+  /**
+   * Makes the keys in memory that wait for the store due, because one of them has succeeded. Each delivery may repeat
+   * side effects, so this happens once for each wait.
+   */
+  wake(): void {
+    for (const key of this.unfinishedInMemory.values()) {
+      const { record, state } = key
+      if (state === 'idle' && record?.wait !== undefined && !record.wait.wasWoken)
+        this.put(key, { ...record, dueAt: 0, wait: { ...record.wait, wasWoken: true } })
+    }
+  }
+
   #giveSecondChance(key: Key): void {
     this.put(key, { ...pendingAt(key.nextPosition, key.record), hadSecondChance: true })
   }
