@@ -117,7 +117,7 @@ const RPC_DENIED =
   `identify hasExpiredBy stats stateGet stateList explain verify recomputeRoot signHead proveEvent
   cluster savedPlace writerStats writerProblems checkDamage deleteDryRun undeleteDryRun awaitConsumer getConsumer treeHead consistency setValues saveState
   deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
-  createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer readClock
+  createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer revealErrors readClock
   forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone purgeValues
   setSchemaFacts noteCheckedSchemas

@@ -1,6 +1,7 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { warningsOf } from '../helpers/warnings.js'
 
 const ADA = 'ada@example.org'
 const QUIET = { from: 'start', onParked() {}, onRetry() {} } as const
@@ -142,4 +143,18 @@ test.each<[string, unknown, string | RegExp]>([
   await (await store.consume('c', { fact: 'mail' }, fail, { ...QUIET, attempts: 1 })).upTo()
   const expected = typeof reason === 'string' ? reason : expect.stringMatching(reason)
   expect(await listed(store)).toMatchObject([{ error: expected }])
+})
+
+test("a customer's text begins no line of a warning, and reaches no terminal", async () => {
+  const store = await openStore(temporaryFolder())
+  await store.append(mail('a'))
+  const fail = () => Promise.reject(new PermanentError('x\nDAMAGED\u001b[2J'))
+  using emitted = vi.spyOn(process, 'emit')
+  await warningsOf('TETRALOG_HANDLER_FAILED', async () =>
+    (await store.consume('c', { fact: 'mail' }, fail, { from: 'start' })).upTo(),
+  )
+  const [, warning] = emitted.mock.calls.find(([name]) => String(name) === 'warning') ?? []
+  const { message, detail } = Object(warning)
+  expect(message).toContain('x\\u000aDAMAGED\\u001b[2J')
+  expect(`${message} ${detail}`.replaceAll('\n    at ', '')).not.toMatch(/\p{Cc}/u)
 })

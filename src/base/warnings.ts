@@ -1,5 +1,12 @@
 import { emitWarning } from './platform.js'
-import { printableLines } from './printable.js'
+import { printable } from './printable.js'
+
+/** Users' text must not begin a line of a log, so only the indented frames of a stack keep their line breaks. */
+const inOneLine = (text: string): string =>
+  text
+    .split(/\n(?= {4}at )/)
+    .map(printable)
+    .join('\n')
 
 /**
  * There is no code for an operational condition. That is an entry of `problems()`, which `Conditions` logs, or a member
@@ -12,10 +19,10 @@ type WarningCode =
   | 'TETRALOG_BUG'
 
 export function warn(code: WarningCode, message: string, detail?: string): void {
-  emitWarning(printableLines(message), {
+  emitWarning(inOneLine(message), {
     type: 'TetralogWarning',
     code,
-    ...(detail !== undefined && { detail: printableLines(detail) }),
+    ...(detail !== undefined && { detail: inOneLine(detail) }),
   })
 }
 

@@ -9,7 +9,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import { answerForwarded, FORWARD_PULL } from '../cluster/pull-forwarder.js'
 import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
-import { consumerInfos } from '../features/consumers/info.js'
+import { consumerInfos, revealErrors } from '../features/consumers/info.js'
 import * as consumers from '../features/consumers/managing.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
@@ -263,6 +263,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     async ({ time, cluster }) => cluster?.members.trustedTime ?? time.now(),
   ),
   handle(consumerCalls.FLUSH_CONSUMER, consumers.flush),
+  handle(consumerCalls.REVEAL_ERRORS, revealErrors),
   handle(consumerCalls.NOTE_HANDOVER, consumers.noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),

@@ -95,6 +95,18 @@ export const FLUSH_CONSUMER: CallDeclaration<string, void> = {
   action: 'consumers.parked()',
 }
 
+export interface SavedErrors {
+  readonly name: string
+  readonly errors: readonly string[]
+}
+
+/** Decrypts the impersonal ones among a consumer's saved messages, if the writer or the owner has the keys. */
+export const REVEAL_ERRORS: CallDeclaration<SavedErrors, readonly string[]> = {
+  ...READ,
+  name: 'revealErrors',
+  action: 'consumers.parked()',
+}
+
 const CHANGE = { right: 'admin', lasts: 'long', writes: 'once', decides: true } as const
 
 export interface ParkedKey<Key = string> {

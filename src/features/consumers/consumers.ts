@@ -11,7 +11,7 @@ import type { StoreContext } from '../../log/context.js'
 import { Listing } from '../../log/read/listing.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
-import type { ConsumerInfo, Consumers, Unparked } from '../../types/index.js'
+import type { ConsumerInfo, Consumers, Parked, Unparked } from '../../types/index.js'
 import {
   DELETE_CONSUMER,
   FLUSH_CONSUMER,
@@ -19,9 +19,11 @@ import {
   GET_CONSUMERS,
   RESET_CONSUMER,
   RETRY_PARKED,
+  REVEAL_ERRORS,
   SKIP_PARKED,
 } from './calls.js'
-import { withReadableError } from './encrypted-errors.js'
+import { isImpersonal, withReadableError } from './encrypted-errors.js'
+import { MAX_NAMES } from './info.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
@@ -39,6 +41,15 @@ export function consumersOf(context: StoreContext): Consumers {
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
     withReadableError(session.keys, saved)
+  const withRevealedErrors = async (name: string, page: Parked[]): Promise<Parked[]> => {
+    if (session.keys !== undefined || !page.some(({ error }) => isImpersonal(error))) return page
+    const shown: string[] = []
+    for (let at = 0; at < page.length; at += MAX_NAMES) {
+      const errors = page.slice(at, at + MAX_NAMES).map(({ error }) => error)
+      shown.push(...(await writer().call(REVEAL_ERRORS, { name, errors })))
+    }
+    return page.map((one, nth) => ({ ...one, error: shown[nth] as string }))
+  }
   const unparkEvent = async (
     call: typeof SKIP_PARKED,
     given: string,
@@ -71,7 +82,7 @@ export function consumersOf(context: StoreContext): Consumers {
         await writer().call(FLUSH_CONSUMER, name)
         const record = await knownRecord(state, name)
         for await (const page of listParked(context, name, record, selection))
-          yield Promise.all(page.map(readable))
+          yield Promise.all((await withRevealedErrors(name, page)).map(readable))
       })
     },
     async retry(given: string, which?: unknown) {

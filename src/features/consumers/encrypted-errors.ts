@@ -3,7 +3,8 @@
 // A handler's error may quote anybody whose data it has read, and saved messages are backed up and replicated. So a store
 // with encryption encrypts every message: with the data key of the only subject whose data the attempt used, or else with
 // a key that the next erasure destroys. The event's data key goes into the latter too, so that erasing its subject
-// destroys the message in any case.
+// destroys the message in any case. If the attempt used nobody's data, the message is marked as impersonal. A process that
+// has the keys then decrypts it for callers without them, just as it would quote it in a warning.
 
 import { createHmac } from 'node:crypto'
 import { within } from '../../base/loop/time.js'
@@ -34,6 +35,8 @@ const KEYLESS =
   "The message was not saved, because it may quote personal data, and its sender has no keys to encrypt it. Look for it in that program's log."
 /** The cipher's associated data, which keeps a message from being decrypted as anything else. */
 const ASSOCIATED = 'error message'
+/** The last part of an impersonal message. It is associated data too, so it cannot be added to another message. */
+const IMPERSONAL = 'impersonal'
 /** The limit for the message and the subject together. In base64, they then fit into a saved message. */
 const MAX_BYTES = 660
 /** How long to wait for keys. A consumer, and reading its status, must not hang while the vault is down. */
@@ -63,10 +66,15 @@ export function withoutPlaintext(
   return [...personal.facts.keys()].some(mayReceive) ? KEYLESS : message
 }
 
-function encrypted(key: Uint8Array, own: DataKey | undefined, message: string): string {
+function encrypted(
+  key: Uint8Array,
+  own: DataKey | undefined,
+  message: string,
+  associated = ASSOCIATED,
+): string {
   const subject = Buffer.from(own?.subject ?? '')
   const text = Buffer.from(message).subarray(0, MAX_BYTES - subject.length)
-  const parts = [subject, encryptBytes(key, ASSOCIATED, text)]
+  const parts = [subject, encryptBytes(key, associated, text)]
   return [ENCRYPTED, ...parts.map((bytes) => bytes.toString('base64'))].join(' ')
 }
 
@@ -87,6 +95,10 @@ export async function savedMessage(
   const errorKey = await within(VAULT_MS, keys.errorKeyFor(erasedUpTo), null).catch(() => null)
   if (errorKey === undefined || key?.isErased) return ERASED
   if (errorKey === null) return NO_KEY
+  if (only === undefined) {
+    const text = encrypted(messageKey(errorKey, undefined), undefined, message, IMPERSONAL)
+    return `${text} ${errorKey.generation} ${IMPERSONAL}`
+  }
   const own = key?.isUsable ? key : undefined
   return `${encrypted(messageKey(errorKey, own), own, message)} ${errorKey.generation}`
 }
@@ -111,13 +123,27 @@ export async function withReadableError<T extends { readonly error: string | und
   return text === ERASED ? explained(text) : shown(text)
 }
 
+const partsOf = (saved: string): string[] => saved.slice(ENCRYPTED.length + 1).split(' ')
+
+export const isImpersonal = (saved: string | undefined): saved is string =>
+  saved?.startsWith(ENCRYPTED) === true && partsOf(saved)[3] === IMPERSONAL
+
+/** Decrypts the impersonal ones among saved messages. The others, and all without keys, stay as they are. */
+export function revealed(keys: DataKeys | undefined, saved: readonly string[]): Promise<string[]> {
+  const reveal = async (one: string): Promise<string> => {
+    if (keys === undefined || keys.vaultProblem !== undefined || !isImpersonal(one)) return one
+    return (await within(VAULT_MS, decrypted(keys, one), undefined).catch(() => undefined)) ?? one
+  }
+  return Promise.all(saved.map(reveal))
+}
+
 async function decrypted(keys: DataKeys, saved: string): Promise<string | undefined> {
-  const [subject, bytes = '', generation] = saved.slice(ENCRYPTED.length + 1).split(' ')
+  const [subject, bytes = '', generation, associated = ASSOCIATED] = partsOf(saved)
   const [[own], errorKey] = await Promise.all([
     subject ? keys.fetch([Buffer.from(subject, 'base64').toString()]) : [],
     generation === undefined ? null : keys.errorKeyOf(Number(generation)),
   ])
   if (errorKey === undefined || own?.isErased) return ERASED
   const key = errorKey ? messageKey(errorKey, own) : own?.bytes
-  return key && decryptBytes(key, ASSOCIATED, Buffer.from(bytes, 'base64'))?.toString()
+  return key && decryptBytes(key, associated, Buffer.from(bytes, 'base64'))?.toString()
 }

@@ -7,8 +7,10 @@ import { countMissed } from '../../log/read/missed.js'
 import { readHead } from '../../log/read/single-events.js'
 import { writtenFilters } from '../../log/read/written-filters.js'
 import type { ConsumerInfo } from '../../types/index.js'
+import type { SavedErrors } from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
+import { isImpersonal, revealed } from './encrypted-errors.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
 import { shownError } from './state/erasure.js'
@@ -16,7 +18,8 @@ import { type ConsumerRecord, decodeConsumer, readKeys } from './state/records.j
 import { ConsumerState } from './state/state.js'
 import { waitProblem } from './store-waits.js'
 
-const MAX_NAMES = 1024
+/** The most consumers, or messages, in one call. */
+export const MAX_NAMES = 1024
 
 async function savedProgress(
   context: ConsumerContext,
@@ -56,6 +59,15 @@ export async function consumerInfos(
   )
 }
 
+export async function revealErrors(
+  { session, owners }: ConsumerContext,
+  { name, errors }: SavedErrors,
+): Promise<readonly string[]> {
+  if (errors.length > MAX_NAMES) throw limitExceeded('errors', 'entries', MAX_NAMES, errors.length)
+  if (session.keys !== undefined) return revealed(session.keys, errors)
+  return (await owners.ask(name, 'reveal', errors))?.value ?? errors
+}
+
 async function errorOf(
   context: ConsumerContext,
   name: string,
@@ -83,6 +95,10 @@ async function infoOf(
   const { position, done, missed, unfinished, parked, paused, nextDueAt } = progress
   const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
   const { errorSummary, wait } = progress
+  const saved = await errorOf(context, name, record, progress)
+  const [error] = isImpersonal(saved)
+    ? await revealErrors(context, { name, errors: [saved] })
+    : [saved]
   const problem = ofOwner ?? (running && wait && waitProblem(name, wait))
   return {
     name,
@@ -93,7 +109,7 @@ async function infoOf(
     parked,
     scheduled: progress.scheduled ?? 0,
     nextDueAt: nextDueAt === undefined ? undefined : new Date(nextDueAt),
-    error: await errorOf(context, name, record, progress),
+    error,
     ...(errorSummary && { errorSummary }),
     ...(problem && { problem }),
     running,

@@ -10,7 +10,7 @@ import { stringifyJson } from '../../base/platform.js'
 import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { SAVE_CONSUMER } from '../consumers/calls.js'
-import { withoutPlaintext } from '../consumers/encrypted-errors.js'
+import { revealed, withoutPlaintext } from '../consumers/encrypted-errors.js'
 import { Ownership, type Run } from '../consumers/ownership/ownership.js'
 import type { ConsumerRequest, OwnerReply } from '../consumers/ownership/protocol.js'
 import type { OwnerProgress } from '../consumers/progress.js'
@@ -130,9 +130,11 @@ export class ProjectionLease {
     return () => ({ stopped, end, problem, answer: (request) => this.#answer(request) })
   }
 
-  async #answer({ to }: ConsumerRequest): Promise<OwnerReply> {
+  async #answer({ to, given }: ConsumerRequest): Promise<OwnerReply> {
     if (to === 'upTo' || !this.isHeld) return undefined
     if (to === 'progress') return { value: this.#progress() }
+    if (to === 'reveal')
+      return { value: await revealed(this.#context.session.keys, given as string[]) }
     if (to === 'passDeleted') this.#holder.replaceMessage(ERASED)
     if (to === 'saved') this.#holder.hurry()
     await this.#save()

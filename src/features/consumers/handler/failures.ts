@@ -100,7 +100,7 @@ export class FailureReports {
     const stack = isNativeError(error) ? (error.stack ?? '') : ''
     warn(
       'TETRALOG_HANDLER_FAILED',
-      `The handler of the consumer '${this.#name}' failed for the event at position ${event.position}: ${text}\n` +
+      `The handler of the consumer '${this.#name}' failed for the event at position ${event.position}: ${text.replace(/[^.!?]$/, '$&.')} ` +
         (kind === 'parking' ? `${PARKED} ` : '') +
         'This warning appears once. Set onRetry and onParked to be told of every failure, or call store.consumers.get() to see what is unfinished.',
       isPrivate ? framesOf(error) : stack,

@@ -279,7 +279,8 @@ export class ConsumerOwners {
     const request = { to, given, only }
     if (this.#isHere(name)) return (await this.#askHere(name, request)) as never
     // Progress is requested often, and the saved figures are at most a second old, so other nodes are not asked.
-    if (to === 'progress') return undefined
+    // Their replies pass through the journal, which must not get a decrypted message.
+    if (to === 'progress' || to === 'reveal') return undefined
     return (await this.#nodes?.ask(
       name,
       request,

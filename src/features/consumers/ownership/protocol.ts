@@ -15,6 +15,8 @@ export interface RunningConsumerCalls {
   skip(key: string, only?: ParkedSelection): Promise<boolean>
   /** Saves a key again after its events were deleted or redacted. See `passDeleted()` in `parked.ts`. */
   passDeleted(key?: string): Promise<void>
+  /** Decrypts the impersonal ones among saved messages. */
+  reveal(errors: readonly string[]): Promise<readonly string[]>
   upTo(position: number): Promise<void>
 }
 

@@ -14,6 +14,7 @@ import { within } from '../../../base/loop/time.js'
 import { Waiters } from '../../../base/loop/waiters.js'
 import { publishChange } from '../../../base/telemetry.js'
 import { syncStore } from '../../../log/close.js'
+import { revealed } from '../encrypted-errors.js'
 import { CLOSING_MS } from '../options.js'
 import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/protocol.js'
 import { type ParkedSelection, passDeleted, retryParked, skipParked } from '../parked.js'
@@ -200,6 +201,10 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   skip(key: string, only?: ParkedSelection): Promise<boolean> {
     return skipParked(this.state, key, only).finally(this.onChange)
+  }
+
+  reveal(errors: readonly string[]): Promise<readonly string[]> {
+    return revealed(this.state.context.session.keys, errors)
   }
 
   passDeleted(key?: string): Promise<void> {
