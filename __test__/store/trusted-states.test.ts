@@ -1,6 +1,8 @@
 // Which saved states a fold starts from, and on which of them retention relies.
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Fold, Store, StoreOptions } from '../../index.js'
+import { encodeState, keyOfEntity } from '../../src/log/state/saved-states.js'
+import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
@@ -234,6 +236,42 @@ describe.each([
       expect(await stateOf(fold)).toBe(6)
       await reopen()
     }
+  })
+})
+
+describe('a rule behind a snapshot from 0.4.0', () => {
+  /** That release recorded neither the source text nor whether the fold had a revision. */
+  async function saveOld(state: number, revision: number): Promise<void> {
+    const version = await store.version('a')
+    const madeBy = { shape: 'number', hasUpcast: false }
+    const saved = { name: 'sum', state, version, revision, madeBy, savedAt: 0, deletionEpoch: 0 }
+    await contextOf(store, 'test').state.set(
+      'snapshot',
+      keyOfEntity('a', 'sum'),
+      encodeState(saved),
+      version,
+    )
+  }
+
+  test('keeps the events until the running fold has rebuilt it', async () => {
+    await saveOld(12, 1)
+    await store.retention.set(BEHIND)
+    expect(await left()).toBe(6)
+    expect(await holdMessages(store)).toEqual([expect.stringContaining('Load each')])
+    expect(await loaded(build)).toBe(6)
+    await reopen()
+    await store.retention.set({ ...BEHIND, name: 'again' })
+    expect([await left(), await loaded(build), await holdMessages(store)]).toEqual([1, 6, []])
+  })
+
+  test('goes on if the fold had a revision, or the snapshot cannot be rebuilt', async () => {
+    await saveOld(6, 2)
+    await store.retention.set(BEHIND)
+    expect(await left()).toBe(1)
+    await store.append(eventsOf('a', 2))
+    await saveOld(8, 1)
+    await store.retention.set({ ...BEHIND, name: 'again' })
+    expect([await left(), await holdMessages(store)]).toEqual([1, []])
   })
 })
 

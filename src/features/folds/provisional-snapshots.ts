@@ -2,16 +2,22 @@
 // able to rebuild such a state from its events, or a mistake in the fold would become permanent.
 
 import { resultBudget } from '../../base/loop/turn-budget.js'
-import { isProvisional, keyOfEntity } from '../../log/state/saved-states.js'
+import { isProvisional, keyOfEntity, type SavedHead } from '../../log/state/saved-states.js'
 import type { NativeNeededEvents } from '../../native/binding.js'
 import { type SnapshotSource, savedHead } from '../snapshots/encrypted.js'
+import { newestExpired } from '../snapshots/expired.js'
 import type { ExpiryStep } from './expiry-step.js'
+import { DEFAULT_REVISION } from './fingerprint.js'
 
 /** The advice for a fold on whose states retention does not rely. */
 export const ADD_REVISION =
   'Add revision: 1 to the fold, and raise it whenever what the fold computes changes'
 
-/** Spares the due events of each entity whose snapshot of this fold is provisional. */
+/** Releases up to 0.4.0 did not record whether a fold had a revision. */
+const mayBeProvisional = ({ madeBy, revision }: SavedHead): boolean =>
+  typeof madeBy === 'object' && madeBy.maker === undefined && revision === DEFAULT_REVISION
+
+/** Spares the due events of each entity whose snapshot of this fold is provisional, or may be and can still be rebuilt. */
 export async function spareBehindProvisional(
   context: SnapshotSource,
   { expiry, report }: ExpiryStep,
@@ -19,7 +25,9 @@ export async function spareBehindProvisional(
 ): Promise<void> {
   const provisionalHead = async (entity: string) => {
     const head = await savedHead(context, keyOfEntity(entity, fold))
-    return head !== undefined && isProvisional(head) ? head : undefined
+    if (head === undefined || isProvisional(head)) return head
+    const mayBeRebuilt = async () => (await newestExpired(context.session, entity)) < 0
+    return mayBeProvisional(head) && (await mayBeRebuilt()) ? head : undefined
   }
   const states: NativeNeededEvents[] = []
   for (const entity of await expiry.entities()) {
@@ -32,9 +40,14 @@ export async function spareBehindProvisional(
   if (states.length === 0) return
   const spared = states[(await expiry.spareNeeded(states)).indexOf(true)]
   if (spared === undefined) return
+  const head = await provisionalHead(spared.entity)
+  const cause =
+    head !== undefined && mayBeProvisional(head)
+      ? `an earlier release has saved their snapshots, and did not record which code of the fold '${fold}' made them. Load each of those entities once with that fold, which must have a revision`
+      : `the fold '${fold}' had no revision when it saved their snapshots, so the next release must be able to rebuild those. ${ADD_REVISION}`
   report({
     name: fold,
-    reason: `the fold '${fold}' had no revision when it saved their snapshots, so the next release must be able to rebuild those. ${ADD_REVISION}. An entity's events can then expire once the fold has saved a new snapshot of it.`,
+    reason: `${cause}. An entity's events can then expire once the fold has saved a new snapshot of it.`,
     isCurrent: async () => (await provisionalHead(spared.entity)) !== undefined,
   })
 }
