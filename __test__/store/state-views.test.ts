@@ -55,6 +55,23 @@ test('dates and bytes are copies', async () => {
   expect([view.since, view.bytes]).toEqual([new Date(0), new Uint8Array(1)])
 })
 
+test('so are an ArrayBuffer and a DataView', async () => {
+  const view = await viewOf(() => ({
+    all: new ArrayBuffer(1),
+    part: new DataView(new ArrayBuffer(1)),
+  }))
+  new Uint8Array(view.all as ArrayBuffer).fill(5)
+  view.part.setUint8(0, 5)
+  expect([new Uint8Array(view.all as ArrayBuffer)[0], view.part.getUint8(0)]).toEqual([0, 0])
+})
+
+test('toJSON() does not hand out the state, and is no entry of a dictionary', async () => {
+  const view = await viewOf(() => ({ scores: [1], byName: Object.create(null) as object }))
+  Object(view).toJSON().scores.pop()
+  expect(JSON.stringify(view)).toBe('{"scores":[1],"byName":{}}')
+  expect(Object(view.byName).toJSON).toBeUndefined()
+})
+
 test('a copy can be changed and cloned, and keeps shared references', async () => {
   const view = await viewOf(() => {
     const state = shop()

@@ -1,7 +1,7 @@
 // Gives callers a deep read-only view of a projection's state. `apply` and the saving use the state itself, and pay
 // nothing. Freezing would break `apply`, and a copy for each caller would take too long for a large state.
 
-import { isDate, isMap, isSet } from 'node:util/types'
+import { isArrayBuffer, isDataView, isDate, isMap, isSet } from 'node:util/types'
 import { invalidArgument } from '../../base/coded-error.js'
 import { isObject, kindOf } from '../../base/contents.js'
 import type { ReadonlyState, WritableState } from '../../types/index.js'
@@ -45,7 +45,10 @@ function isConstant(value: unknown): boolean {
 function copyOfLeaf(value: object): object | undefined {
   if (isDate(value)) return new Date(value.getTime())
   if (Buffer.isBuffer(value)) return Buffer.from(value)
-  if (ArrayBuffer.isView(value) && 'length' in value) return (value as Uint8Array).slice()
+  if (isArrayBuffer(value)) return value.slice(0)
+  if (isDataView(value))
+    return new DataView(value.buffer.slice(value.byteOffset, value.byteOffset + value.byteLength))
+  if (ArrayBuffer.isView(value)) return (value as Uint8Array).slice()
   return undefined
 }
 
@@ -102,9 +105,9 @@ export class StateViews {
 const ownValue = (object: object, key: string): unknown =>
   Object.getOwnPropertyDescriptor(object, key)?.value
 
-/** Lets `JSON.stringify()` run on the state itself, at its full speed. */
-function toJSON(this: object): unknown {
-  return sourceOf(this)
+/** Lets `JSON.stringify()`, which passes a key, run on the state itself at its full speed. Other callers get a copy. */
+function toJSON(this: object, key?: string): unknown {
+  return key === undefined ? copyState(this) : sourceOf(this)
 }
 
 function printed(this: object): unknown {
@@ -152,7 +155,10 @@ class View implements ProxyHandler<object> {
 
   get(_: object, key: PropertyKey): unknown {
     const { source } = this
-    return key === 'toJSON' && !(key in source) ? toJSON : this.part((source as Members)[key])
+    // An object without a prototype is a dictionary, in which a user's text must find only what is there.
+    if (key === 'toJSON' && !(key in source) && Object.getPrototypeOf(source) !== null)
+      return toJSON
+    return this.part((source as Members)[key])
   }
 
   has(_: object, key: PropertyKey): boolean {
