@@ -10,6 +10,10 @@ export async function refused(
 ): Promise<void> {
   // @ts-expect-error: stores are opened, not constructed
   new Store()
+  // @ts-expect-error: an upcast names the fields that it writes
+  await Store.memory({ upcast: () => undefined })
+  // @ts-expect-error: a rename is given for each fact
+  await Store.memory({ formerly: { email: 'mail' } })
   // @ts-expect-error: errors are caught, not made
   new TetralogError('x')
   // @ts-expect-error: an event has a fact
