@@ -57,6 +57,7 @@ class CommandRun {
     ...{ expires: chance(0.6), compacts: chance(0.6), undeletes: chance(0.6) },
     ...{ subscribes: chance(0.6), projectsOnFullDisk: chance(0.5), threatens: chance(0.5) },
     ...{ hasRevision: chance(0.8), hasTwoBuilds: chance(0.5), hasFaulty: chance(0.5) },
+    renames: chance(0.4),
   }
   readonly #firstBuild = { ...foldOf('history'), revision: this.#mix.hasRevision ? 1 : undefined }
   /** The build that each process runs. */
@@ -81,6 +82,9 @@ class CommandRun {
 
   constructor(mode: Mode) {
     this.world = new World(mode)
+    // Some claims are stored under the former name, which filters and conditions must find too.
+    if (this.#mix.renames)
+      this.world.deployment.deploy = (_, open) => open({ formerly: { claimed: { mark: 'label' } } })
     this.#purging = new Purging(this.world)
     remark(JSON.stringify(this.#mix))
   }
@@ -140,15 +144,18 @@ class CommandRun {
 
   #claim(store: Store): Promise<unknown> {
     const name = `name:${Math.floor(sim.now / 700)}`
+    const field = this.#mix.renames ? pick(['mark', 'label']) : 'mark'
     const decide = async (marks: string[]) => {
       await this.#think()
       const entity = `claim:${this.#marks++}`
       return marks.length > 0
         ? []
-        : { entity, fact: 'claimed', tags: [name], payload: { mark: name } }
+        : { entity, fact: 'claimed', tags: [name], payload: { [field]: name } }
     }
-    const call = () =>
-      store.execute(this.#listing, [{ fact: 'claimed', tags: { any: [name] } }], decide)
+    const match = chance(0.5)
+      ? { fact: 'claimed', tags: { any: [name] } }
+      : { entity: { prefix: 'claim:' }, fact: 'claimed', payload: { mark: name } }
+    const call = () => store.execute(this.#listing, [match], decide)
     return this.world.attempt(`claim ${name}`, call, isConflict)
   }
 
