@@ -20,6 +20,17 @@ test('HTTP takes a star as a pattern, and the client does not', async () => {
   await expect(client.stream('user:*').toArray()).rejects.toThrow('no entity ends')
 })
 
+test('the client refuses a rounded id, as a store does', async () => {
+  const { store, url } = await served()
+  const payload = Buffer.from('{"id":9007199254740993}')
+  await store.append({ entity: 'a', fact: 'f', contentType: 'application/json', payload })
+  const [client, id] = [connect(url), 9007199254740993n]
+  expect(() => client.query({ payload: { id: Number(id) } })).toThrow('pass a bigint')
+  const count = { initial: () => 0, apply: (sum: number) => sum + 1 }
+  const decide = () => ({ entity: 'b', fact: 'g' })
+  expect((await client.execute(count, [{ payload: { id } }], decide)).state).toBe(1)
+})
+
 test('HTTP refuses a path in a filter, and a condition on an item of a list', async () => {
   const { call } = await served()
   const path = encodeURIComponent('{"contact.email":"x"}')

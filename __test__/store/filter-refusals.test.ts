@@ -34,6 +34,7 @@ test.each<[Filter, string]>([
   [{ entity: 'user:*' }, "{ prefix: 'user:' }"],
   [{ entity: ['a', '*'] }, "{ prefix: '' }"],
   [{ scope: '*' }, 'every scope'],
+  [{ payload: { 'ada@example.org': true } }, "{ 'ada@example': { org: … } }"],
   [{ fact: ['a', 'o*'] }, "{ glob: 'o*' }"],
   [{ tags: { all: [] } }, 'is empty'],
   [{ payload: { 'contact.email': 'x' } }, '{ contact: { email: … } }'],
@@ -99,6 +100,7 @@ describe('a condition that looks for an item of a list', () => {
     [{ payload: { seats } }, { fact: [fact, 'held'], payload: { seats: '12A' } }],
     [{ payload: { legs: [{ seats }] } }, { fact, payload: { legs: { seats } } }],
     [json, { fact, payload: { seats } }],
+    [{ metadata: { seats } }, { fact, metadata: { seats } }],
   ])('is refused for %j', async (event, match) => {
     const store = await openStore(temporaryFolder())
     const append = () => store.append({ entity, fact, ...event }, { unless: { match } })

@@ -35,7 +35,7 @@ test.each<[string, object, object]>([
   expect([await read(), (await store.verify()).ok]).toEqual([[left, leftMetadata], true])
 })
 
-test.each(['lines[0].to', 'lines.*.to', '$.by'])('%s is refused', async (member) => {
+test.each(['lines[0].to', 'lines.*.to', '$.by', 'a\\.b'])('%s is refused', async (member) => {
   const store = await openStore(temporaryFolder())
   await rejectedArgument(() => store.redact('order:1', { members: [member] }), 'options.members')
 })

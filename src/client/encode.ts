@@ -85,6 +85,9 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
     throw invalidArgument(path.slice(0, 100), 'contains itself, or is nested too deeply')
   if (value instanceof RawJson || Object(JSON).isRawJSON?.(value)) return (value as RawJson).rawJSON
   if (typeof value === 'bigint' && isFilter) return `${value}`
+  // The server would take the rounded digits as exact ones.
+  if (isFilter && Number.isInteger(value) && !Number.isSafeInteger(value))
+    throw invalidArgument(path, `is ${value}, which JavaScript may have rounded: pass a bigint`)
   if (
     ['string', 'boolean'].includes(typeof value) ||
     Number.isFinite(value) ||

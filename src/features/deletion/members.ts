@@ -18,6 +18,12 @@ export function checkMembers(value: unknown): string[] {
   const members = [...checkStrings(value, ARGUMENT)].sort()
   if (members.length === 0)
     throw invalidArgument(ARGUMENT, 'is empty: leave it out to redact everything')
+  const escaped = members.find((path) => path.includes('\\.'))
+  if (escaped !== undefined)
+    throw invalidArgument(
+      ARGUMENT,
+      `takes no escapes, unlike a filter: write ${describe(escaped.replaceAll('\\.', '.'))}, which also removes a field with a dot in its name`,
+    )
   const isOtherSyntax = (path: string) => /^\$\.|(?:^\*|\.\*|\[[\d*]*\])(?:\.|$)/.test(path)
   if (!members.some((path) => path.includes('.') && isOtherSyntax(path))) return members
   throw invalidArgument(

@@ -1,4 +1,4 @@
-// Refuses an append whose condition searches for an item of a list that the append itself stores. A payload filter compares
+// Refuses an append whose condition searches for an item of a list that the append itself stores. A filter compares
 // whole values, so such a condition would never fail.
 
 import { isRecord } from '../../base/describe.js'
@@ -14,21 +14,23 @@ const OPENING_BRACKET = 91
 export function refuseSoughtLists(
   filters: readonly CheckedFilter[],
   fact: string,
-  payload: unknown,
+  part: 'payload' | 'metadata',
+  content: unknown,
   contentType: unknown,
   event: { readonly argument: string },
 ): void {
   // JSON text is parsed only if it can have a list.
-  if (isRawJson(payload) && !payload.rawJSON.includes('[')) return
-  if (payload instanceof Uint8Array && !payload.includes(OPENING_BRACKET)) return
+  if (isRawJson(content) && !content.rawJSON.includes('[')) return
+  if (content instanceof Uint8Array && !content.includes(OPENING_BRACKET)) return
   let value: unknown
   for (const filter of filters) {
-    if (filter.payload === undefined) continue
-    value ??= schemaInputOf(payload, contentType)
-    const path = pathToList(filter.payload, value, filter.fact?.length === 1)
+    const match = filter[part]
+    if (match === undefined) continue
+    value ??= schemaInputOf(content, contentType)
+    const path = pathToList(match, value, filter.fact?.length === 1)
     if (path === undefined || !admitsFact(filter, fact)) continue
     throw invalidArgument(
-      memberPath(`${event.argument}.payload`, path),
+      memberPath(`${event.argument}.${part}`, path),
       "is a list, whose items a condition cannot find: give the event a tag for each item, as in tags: ['seat:12A'], and match { tags: { any: tags } }",
     )
   }

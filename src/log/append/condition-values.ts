@@ -57,7 +57,8 @@ export class ConditionValues {
   /** Records the filters of a condition while it is being packed. */
   add(filters: readonly CheckedFilter[]): void {
     const mayTest =
-      this.#declarations?.personal !== undefined || filters.some(({ payload }) => payload)
+      this.#declarations?.personal !== undefined ||
+      filters.some((one) => one.payload ?? one.metadata)
     if (mayTest) this.#filters = this.#filters.concat(filters)
   }
 
@@ -111,14 +112,15 @@ export class ConditionValues {
     return values.filter((value) => tests.some(({ seeks }) => seeks(value))).length
   }
 
-  /** Throws if a condition searches for an item of a list in this payload, as it is stored. */
+  /** Throws if a condition searches for an item of a list in this part of an event, as it is stored. */
   refuseLists(
     fact: string,
-    payload: unknown,
+    part: 'payload' | 'metadata',
+    content: unknown,
     contentType: unknown,
     event: { readonly argument: string },
   ): void {
-    if (!this.isEmpty) refuseSoughtLists(this.#filters, fact, payload, contentType, event)
+    if (!this.isEmpty) refuseSoughtLists(this.#filters, fact, part, content, contentType, event)
   }
 
   /**

@@ -44,7 +44,12 @@ function writtenName(name: string): string {
 function literalName(key: string, argument: string): string {
   if (key.includes('.')) {
     if (!/(?<!\\)\./.test(key)) return key.replaceAll('\\.', '.')
-    const nested = key.split('.', 4).reduceRight((below, name) => `{ ${name}: ${below} }`, '…')
+    const nested = key
+      .split('.', 4)
+      .reduceRight(
+        (below, name) => `{ ${/^\w+$/.test(name) ? name : asCode(name)}: ${below} }`,
+        '…',
+      )
     const problem = `has a dot, but a filter takes no paths: write ${nested} for a nested field, or ${asCode(writtenName(key))} for a name with a dot`
     throw invalidArgument(memberPath(argument, [key]), problem)
   }
