@@ -335,7 +335,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
   test('a node whose clock is ahead hides nothing by age, from its opening on, and says so', {
     tags: 'slow',
   }, async () => {
-    allowWarnings('CLOCK_OFF')
+    allowWarnings('CLOCK_OFF', 'RECORDED_AHEAD')
     const { journal, a, b } = await twoNodes()
     const folder = temporaryFolder()
     await a.store.append(eventsOf('e', 3))
@@ -355,7 +355,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
   })
 
   test('a node whose clock is ahead fires no timer early', { tags: 'slow' }, async () => {
-    allowWarnings('CLOCK_OFF')
+    allowWarnings('CLOCK_OFF', 'RECORDED_AHEAD')
     const { journal, a, b } = await twoNodes()
     const child = await childNode(journal.way(), { env: clockAhead(60 * DAY_S) })
     const timers = [-1000, DAY_S * 1000].map((ms) => ({
@@ -368,7 +368,10 @@ describe.runIf(IS_LINUX)('clocks', () => {
       await store.consume('c', {}, ({ position }) => fired.push(position), { from: 'start', due: { at: 'payload.at' } })`)
     await eventually(async () => {
       for (const { store } of [a, b]) await clusterOf(store).report()
-      expect(await child.run('return [fired, warnings.length]')).toEqual([[0], 1])
+      expect(await child.run('return fired')).toEqual([0])
+      expect(await child.run('return store.problems()')).toContainEqual(
+        expect.objectContaining({ message: expect.stringMatching(/^The clock of this machine/) }),
+      )
       expect(await a.store.consumers.get('c')).toMatchObject({ scheduled: 1, lag: 0 })
     })
   })
@@ -387,7 +390,7 @@ describe.runIf(IS_LINUX)('clocks', () => {
   })
 
   test('recorded times never go back, whichever node writes', async () => {
-    allowWarnings('CLOCK_OFF')
+    allowWarnings('CLOCK_OFF', 'RECORDED_AHEAD')
     const journal = new MemoryJournal()
     const { store } = await nodeOf(journal)
     const child = await childNode(journal.way(), { env: clockAhead(-3600) })

@@ -353,7 +353,7 @@ export interface ConsumerInfo {
   /**
    * Why the consumer cannot run or save its progress, or why its events wait for the store, and since when. It keeps
    * trying. Present only meanwhile. In a cluster, only the node that runs the consumer knows that it cannot run or save.
-   * A worker that cannot reach the store warns in its own process instead.
+   * A worker that cannot reach the store lists that in the `problems()` of its own process instead.
    */
   readonly problem?: string
   /** Whether any process is running the consumer. */
