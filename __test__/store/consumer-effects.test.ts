@@ -112,6 +112,27 @@ test('a decision stands if its attempt has not thrown, whatever earlier attempts
   expect(await decisions(store)).toEqual(['failed', 'approved'])
 })
 
+test.each([{}, { distribute: true }])(
+  'with %o, an append that a failed attempt has left running may be superseded, but not a later one',
+  async (more) => {
+    const store = await memoryStore()
+    await store.append(eventsOf('a', 1))
+    const facts = ['failed', 'approved', 'rejected']
+    const handler: Handler = async (_, { append }) => {
+      const appending = append({ entity: 'b', fact: facts.shift() as string })
+      if (facts.length === 2) throw new Error('timeout')
+      await appending
+      if (facts.length === 1) await new Promise(() => {})
+    }
+    const options = { ...AT_ONCE, onRetry() {}, ...more }
+    const first = await store.consume('c', { entity: 'a' }, handler, options)
+    await vi.waitFor(async () => expect(await decisions(store)).toEqual(['failed', 'approved']))
+    await first.close({ timeoutMs: 0 })
+    await (await store.consume('c', { entity: 'a' }, handler, options)).upTo()
+    expect([facts, await decisions(store)]).toEqual([[], ['failed', 'approved']])
+  },
+)
+
 test('steps are appended once each, and a second append needs one', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const store = await memoryStore()

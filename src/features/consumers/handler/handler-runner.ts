@@ -180,11 +180,11 @@ export class HandlerRunner implements DeliveryStrategy {
     try {
       result = delivery.handTo(this.#job.handler, tracked)
     } catch (error) {
-      if (tracked === undefined) {
+      if (tracked === undefined && !delivery.hasUncertainAppends) {
         this.#threw(key, event, delivery, error)
         return
       }
-      // Encrypting the message may need the vault, and the handler counts as running until then.
+      // The handler counts as running until its appends have settled, and its message is encrypted.
       result = Promise.reject(error)
     }
     if (isThenable(result)) this.#await(result, key, event, delivery, tracked)
@@ -215,6 +215,12 @@ export class HandlerRunner implements DeliveryStrategy {
     }
     const onError = (error: unknown): Promise<void> | void => {
       tracked?.end()
+      if (!delivery.hasUncertainAppends) return fail(error)
+      const locating = delivery.locateAppends().then(() => fail(error))
+      this.#job.context.time.during(locating)
+      return locating
+    }
+    const fail = (error: unknown): Promise<void> | void => {
       if (tracked === undefined || deferralOf(error, event, this.#job.context.session))
         return end(() => this.#threw(key, event, delivery, error))
       const failing = savedMessage(tracked, event, textOf(error)).then((message) =>

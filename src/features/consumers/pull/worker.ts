@@ -274,6 +274,7 @@ export class Worker implements Consumer {
       if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
     } catch (error) {
       tracked?.end()
+      if (delivery.hasUncertainAppends) await delivery.locateAppends()
       const deferral = deferralOf(error, event, this.#job.context.session)
       const text = textOf(error)
       const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
