@@ -30,10 +30,11 @@ const taken: Fold<number> = {
   apply: (sum, event) => sum + seatsOf(event),
 }
 
-/** Returns a store whose event at position 1 has a renamed field. */
+/** Returns a store that has passed the check with `STRICT`, and whose later event at position 1 has a renamed field. */
 async function renamed(): Promise<string> {
   const path = temporaryFolder()
-  const store = await openStore(path)
+  await (await openStore(path, STRICT)).close()
+  const store = await openStore(path, { schemas: false })
   for (const payload of [{ seats: 1 }, { quantity: 3 }, { seats: 2 }])
     await store.append(held(payload))
   await store.close()
@@ -449,6 +450,29 @@ describe('an opening', () => {
     expect(message).toContain("formerly: { held: { quantity: 'FORMER_NAME' } }")
     await reopen(path, options('seats'))
     await rejected(() => reopen(path, options('places')), ERROR)
+  })
+
+  test.each([1, 999, 1200, 2199])('notices that only event %i lacks a field', async (position) => {
+    const path = temporaryFolder()
+    const store = await openStore(path)
+    await store.append(
+      Array.from({ length: 2200 }, (_, at) => held(at === position ? {} : { seats: 1 })),
+    )
+    await store.close()
+    const { message } = await rejected(() => reopen(path, STRICT), ERROR, { position })
+    expect(message).toContain('make it optional in the schema')
+  })
+
+  test('advises valid code for any name', async () => {
+    const path = await storeWith({ seats: 1 })
+    const adviceFor = async (name: string) => {
+      const schemas = { held: z.object({ [name]: z.string() }) }
+      return (await rejected(() => reopen(path, { schemas }), ERROR)).message
+    }
+    const message = await adviceFor('first-name')
+    expect(message).toContain("? { 'first-name': …, ...Object(payload) }")
+    expect(message).toContain("formerly: { held: { 'first-name': 'FORMER_NAME' } }")
+    expect(await adviceFor("it's")).toContain(`writes: { held: ["it's"] }`)
   })
 
   test('passes over redacted events', async () => {

@@ -113,21 +113,23 @@ export function missingField(
   { position, fact }: { readonly position: number; readonly fact: string },
   field: string,
   member: PropertyKey | undefined,
+  isTopLevel: boolean,
 ): TetralogError {
-  const keyOf = (name: string): string => (/^[A-Za-z_$][\w$]*$/.test(name) ? name : `'${name}'`)
+  const quoted = (name: string): string => inspect(name, { breakLength: Number.POSITIVE_INFINITY })
+  const keyOf = (name: string): string => (/^[A-Za-z_$][\w$]*$/.test(name) ? name : quoted(name))
   let [writes, result, rename] = ["'all'", '…', '']
   if (typeof member === 'string') {
-    writes = `{ ${keyOf(fact)}: ['${member}'] }`
+    writes = `{ ${keyOf(fact)}: [${quoted(member)}] }`
     result = `{ ...Object(payload), ${keyOf(member)}: … }`
-    if (field === `payload.${member}`) {
-      result = `{ ${member}: …, ...Object(payload) }`
-      rename = `, or for a rename formerly: { ${keyOf(fact)}: { ${member}: 'FORMER_NAME' } }`
+    if (isTopLevel) {
+      result = `{ ${keyOf(member)}: …, ...Object(payload) }`
+      rename = `, or for a rename formerly: { ${keyOf(fact)}: { ${keyOf(member)}: 'FORMER_NAME' } }`
     }
   }
-  const upcast = `upcast: { writes: ${writes}, apply: ({ fact, payload }) => fact === '${fact}' ? ${result} : undefined }`
+  const upcast = `upcast: { writes: ${writes}, apply: ({ fact, payload }) => fact === ${quoted(fact)} ? ${result} : undefined }`
   return coded(
     'ERR_MISSING_FIELD',
-    `The '${fact}' event at position ${position} lacks ${field}, which its schema requires, or fills in for new events only. If an earlier release wrote it, supply the field in upcast: write ${upcast}${rename}. If a later one did, deploy that release here.`,
+    `The '${fact}' event at position ${position} lacks ${field}, which its schema requires, or fills in for new events only. If an earlier release wrote it, supply the field in upcast: write ${upcast}${rename}. If a later one did, deploy that release here. If the field may be absent or undefined, make it optional in the schema.`,
     { position, fact, field },
   )
 }

@@ -9,10 +9,10 @@ export const SET_SCHEMA_FACTS: CallDeclaration<readonly string[], void> = {
   writes: 'once',
 }
 
-/** Records the fingerprint of schemas that the oldest events have been checked against. */
+/** Records the fingerprint of schemas that the stored events have been checked against. */
 export const NOTE_CHECKED_SCHEMAS: CallDeclaration<string, void> = {
   name: 'noteCheckedSchemas',
-  action: 'Recording that the schemas fit the oldest events',
+  action: 'Recording that the schemas fit the stored events',
   right: 'append',
   writes: 'checkpoint',
 }

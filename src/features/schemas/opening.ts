@@ -9,15 +9,15 @@ import { TIMEOUTS } from '../../base/timeouts.js'
 import type { StoreContext } from '../../log/context.js'
 import { NOTE_CHECKED_SCHEMAS, SET_SCHEMA_FACTS } from './calls.js'
 import { fingerprintOf } from './fingerprint.js'
-import { checkOldestEvents } from './oldest-events.js'
 import { readCheckedSchemas, readSchemaFacts } from './records.js'
+import { checkSampledEvents } from './sampled-events.js'
 
 /** How often a process without schemas looks whether another one has recorded some. */
 const WATCH_MS = 1000
 
 const writesFiles = ({ path, info }: StoreContext): boolean => path !== undefined && !info.readOnly
 
-/** Refuses a program that lacks the store's schemas, or whose schemas do not fit its oldest events. */
+/** Refuses a program that lacks the store's schemas, or whose schemas do not fit its oldest and newest events. */
 export async function admitProgram(store: StoreContext): Promise<void> {
   const { session, queue, path, info, writer } = store
   const { schemas } = queue
@@ -26,7 +26,7 @@ export async function admitProgram(store: StoreContext): Promise<void> {
   if (!store.maySaveState || info.readOnly || (path === undefined && !session.isRemote)) return
   const fingerprint = fingerprintOf(schemas.given, session.upcast)
   const isChecked = (await readCheckedSchemas(store))?.includes(fingerprint) ?? true
-  if (!isChecked) await checkOldestEvents(session, schemas.facts)
+  if (!isChecked) await checkSampledEvents(session, schemas.facts)
   await Promise.all([
     recordSchemaFacts(store),
     isChecked || keepTrying(store, () => writer.call(NOTE_CHECKED_SCHEMAS, fingerprint)),

@@ -51,7 +51,8 @@ export class RequiredFields {
     const isPersonal = event.subject !== undefined
     const steps = keys.map((key, nth) => stepOf(key, nth === keys.length - 1, isPersonal))
     const [first] = steps
-    return missingField(event, `payload${steps.join('')}`, first === '.*' ? undefined : keys[0])
+    const member = first === '.*' ? undefined : keys[0]
+    return missingField(event, `payload${steps.join('')}`, member, keys.length === 1)
   }
 }
 
