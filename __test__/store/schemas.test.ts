@@ -170,7 +170,7 @@ describe.each(['ndjson', 'cloudevents'] as const)('an export in %s', (format) =>
     const withFee = { paid: paid.extend({ fee: z.number().default(0) }) }
     await using later: Store = await Store.memory({ schemas: withFee })
     await expect(later.import(file, { format })).rejects.toThrow(
-      /(payload|data)\.fee is incomplete/,
+      /(payload|data)\.fee is missing, and the schema/,
     )
   })
 })

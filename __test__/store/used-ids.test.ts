@@ -1,6 +1,16 @@
 // An id that its entity already has: a repeat is a duplicate, and any other event is refused.
+import { randomUUID } from 'node:crypto'
+import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { type NewEvent, type Store, type TetralogError, uuidFrom } from '../../index.js'
+import * as z from 'zod'
+import {
+  type NewEvent,
+  type RecordedEvent,
+  type Store,
+  type StoreOptions,
+  type TetralogError,
+  uuidFrom,
+} from '../../index.js'
 import { encryptingStore } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { memoryStore, WAY } from '../helpers/stores.js'
@@ -107,4 +117,107 @@ test('the last plaintext of a large append is compared', async () => {
   await store.append(events('first'))
   expect(await store.append(events('first'))).toMatchObject({ duplicate: true })
   expect(await conflictOf(store, events('second'))).toMatchObject({ index: 2999 })
+})
+
+test('a payload in the clear is compared with an encrypted one', async () => {
+  const { store } = await encryptingStore()
+  await store.append({ ...PAID, encrypt: { subject: 'ada' } })
+  expect(await store.append(PAID)).toMatchObject({ duplicate: true })
+  for (const payload of [{ cents: 200, card: 'visa' }, 'text', new Uint8Array(1), undefined])
+    await conflictOf(store, { ...PAID, payload })
+  if (WAY === 'connected') return
+  const other = { ...PAID, payload: {} }
+  expect(() => store.appendSync(other)).toThrow('with another payload')
+})
+
+test('close() finishes the repeats that are pending, and refuses later appends', async () => {
+  const { store } = await encryptingStore()
+  const secret = { ...PAID, encrypt: { subject: 'ada' } }
+  await store.append(secret)
+  const appends = [secret, { ...secret, payload: {} }].map((event) => store.append(event))
+  const closing = store.close()
+  const results = await Promise.allSettled([...appends, store.append(NOTED), closing])
+  expect(results).toMatchObject([
+    { value: { duplicate: true } },
+    { reason: { code: 'ERR_ID_CONFLICT' } },
+    { reason: { code: 'ERR_CLOSED' } },
+    { status: 'fulfilled' },
+  ])
+})
+
+const paid = z.object({ cents: z.number(), card: z.string() })
+const schemasWith = (schema: z.ZodType) => ({ paid: schema, noted: z.undefined() })
+const supplying = (currency: string) => ({
+  writes: { paid: ['currency'] },
+  apply: ({ fact, payload }: RecordedEvent) =>
+    fact === 'paid' ? { currency, ...Object(payload) } : undefined,
+})
+const withCurrency = schemasWith(paid.extend({ currency: z.string().default('EUR') }))
+
+const DEPLOYMENTS: [string, StoreOptions, object][] = [
+  ['a new default', { schemas: withCurrency, upcast: supplying('EUR') }, PAID.payload],
+  [
+    'a default that old events lack',
+    { schemas: withCurrency, upcast: supplying('DEM') },
+    PAID.payload,
+  ],
+  ['a new field', { upcast: supplying('EUR') }, { ...PAID.payload, currency: 'EUR' }],
+  ['a rename', { formerly: { paid: { brand: 'card' } } }, { cents: 500, brand: 'visa' }],
+  ['a removed field', { schemas: schemasWith(paid.omit({ card: true })) }, PAID.payload],
+]
+
+test.each(
+  DEPLOYMENTS.flatMap((one) => [
+    [...one, undefined] as const,
+    [...one, { subject: 'ada' }] as const,
+  ]),
+)('a retry is a duplicate after %s (%#)', async (_, options, payload, encrypt) => {
+  const { store: old, open } = await encryptingStore()
+  const event = { ...PAID, ...(encrypt && { encrypt }) }
+  const first = await old.append([event, NOTED])
+  await old.close()
+  const store = await open(options)
+  const retry = [{ ...event, payload }, NOTED]
+  expect(await store.append(retry)).toEqual({ ...first, duplicate: true })
+  if (WAY !== 'connected' && !encrypt)
+    expect(store.appendSync(retry)).toEqual({ ...first, duplicate: true })
+  await conflictOf(store, [{ ...event, payload: { ...payload, cents: 1 } }, NOTED])
+  const otherFact = [retry[0] as NewEvent, { ...NOTED, fact: 'paid', payload: PAID.payload }]
+  expect(await conflictOf(store, otherFact)).toMatchObject({ index: 1 })
+  const pending = store.append(retry)
+  await store.close()
+  expect(await pending).toMatchObject({ duplicate: true })
+})
+
+test('a retry is a duplicate although its schema fills in a time and a random value', async () => {
+  const stamp = z.object({
+    at: z.number().default(Date.now),
+    key: z.string().default(() => randomUUID()),
+  })
+  const { store } = await encryptingStore({
+    schemas: schemasWith(paid.extend({ stamp: stamp.prefault({}) })),
+  })
+  const first = await store.append(PAID)
+  await setTimeout(3)
+  expect(await store.append(PAID)).toEqual({ ...first, duplicate: true })
+  if (WAY !== 'connected') expect(store.appendSync(PAID)).toMatchObject({ duplicate: true })
+  for (const change of [{ cents: 1 }, { stamp: { key: 'mine' } }])
+    await conflictOf(store, { ...PAID, payload: { ...PAID.payload, ...change } })
+})
+
+test('a constant default differs from the value that the first append has named', {
+  tags: 'slow',
+}, async () => {
+  const { store } = await encryptingStore({ schemas: withCurrency })
+  await store.append({ ...PAID, payload: { ...PAID.payload, currency: 'USD' } })
+  await conflictOf(store, PAID)
+})
+
+test('a payload is compared as it was during the call', async () => {
+  const { store } = await encryptingStore({ upcast: supplying('EUR') })
+  await store.append(PAID)
+  const payload = { ...PAID.payload, cents: 1 }
+  const appending = store.append({ ...PAID, payload })
+  payload.cents = 500
+  await expect(appending).rejects.toMatchObject({ code: 'ERR_ID_CONFLICT' })
 })

@@ -2,7 +2,9 @@
 
 import { logLeftBehind } from '../base/conditions.js'
 import { fromNative } from '../base/errors.js'
+import { within } from '../base/loop/time.js'
 import { channels, traced } from '../base/telemetry.js'
+import { TIMEOUTS } from '../base/timeouts.js'
 import { SYNC } from './calls.js'
 import { noteClosing } from './closing.js'
 import type { StoreContext } from './context.js'
@@ -38,6 +40,9 @@ async function closeContext(context: StoreContext): Promise<void> {
   const ended = context.shutdown.close()
   if (ended !== undefined) await ended
   if (queue.needsSession) await queue.handedOver()
+  const reviews = queue.endReviews()
+  // Only closing the engine ends an append that waits for a journal which is down.
+  if (reviews !== undefined) await within(TIMEOUTS.reviewsAtClose, reviews, undefined)
   // The properties of a closed store keep their last values.
   info.refresh()
   const handedOver = queue.handedOver()

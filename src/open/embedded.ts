@@ -17,6 +17,7 @@ import { resumeIndexes } from '../features/indexes/managing.js'
 import { startChecks } from '../features/problems/checks.js'
 import { AppendQueue } from '../log/append/append-queue.js'
 import { reportRecordedAhead } from '../log/append/recorded-time.js'
+import { Repeats } from '../log/append/repeats.js'
 import { Submissions } from '../log/append/submissions.js'
 import { BucketDurability, type BucketLevel } from '../log/bucket-durability.js'
 import { CallOrder } from '../log/call-order.js'
@@ -151,6 +152,7 @@ export function newContext(
   queue.needs = needs
   queue.onRecordedAhead = (seconds) =>
     reportRecordedAhead(session.health.conditions, seconds, session.path)
+  queue.reviewWith(new Repeats(session, queue.schemas))
   // One tenant must not be able to stop the filters of all others.
   if (!isLimited) queue.copyRecorder = copyRecorderOf({ session, queue, writer })
   session.declarations = queue.declarations

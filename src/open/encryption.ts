@@ -214,7 +214,6 @@ async function attachVault(
     keys,
     isVerified: (fact) => verified.has(fact),
     isLimited: store.isLimited === true,
-    session,
   })
   keys.onErased((key) => recentStates.deleteWith(key))
   await gate.verify()

@@ -6,11 +6,10 @@ import { type ErrorData, fromData, toData } from '../base/error-data.js'
 import { closed } from '../base/errors.js'
 import { packingBudget } from '../base/loop/turn-budget.js'
 import { isUint8 } from '../base/validate/bytes.js'
-import {
-  ExportedPayload,
-  type PayloadSchemas,
-  type RemoteValidation,
-  type UncheckedEvent,
+import type {
+  PayloadSchemas,
+  RemoteValidation,
+  UncheckedEvent,
 } from '../log/append/payload-schemas.js'
 import { parseExact } from '../log/codec/exact-numbers.js'
 import { isRawJson, JsonText, JsonWriter } from '../log/codec/json.js'
@@ -21,8 +20,6 @@ type SentPayload = undefined | string | Uint8Array | { readonly json: string }
 
 interface SentEvent extends UncheckedEvent {
   readonly payload: SentPayload
-  /** Set for the payload of an export. */
-  readonly isOpaque: boolean | undefined
 }
 
 /** The changed payloads by the index of their event, or the first refusal. */
@@ -47,11 +44,10 @@ export function schemaPortOf(schemas: PayloadSchemas): MessagePort {
   const packer = new Packer()
   const answer = async (events: readonly SentEvent[]): Promise<Reply> => {
     const changed = new Map<number, SentPayload>()
-    for (const [nth, { entity, fact, contentType, payload, isOpaque }] of events.entries()) {
+    for (const [nth, { entity, fact, contentType, payload }] of events.entries()) {
       const input = fromSent(payload, (json) => new JsonText(json))
-      const given = isOpaque === undefined ? input : new ExportedPayload(input, isOpaque)
       const isPersonal = schemas.declarations?.personal?.facts.has(fact) === true
-      const output = schemas.check(entity, fact, given, contentType, `events[${nth}]`, isPersonal)
+      const output = schemas.check(entity, fact, input, contentType, `events[${nth}]`, isPersonal)
       if (output !== input) changed.set(nth, toSent(output, nth, packer))
       if (packingBudget.isSpentSampled()) await packingBudget.nextTurn(schemas)
     }
@@ -77,11 +73,12 @@ export function validationAt(port: MessagePort): RemoteValidation {
   })
   port.unref()
   return async (events) => {
-    const sent = events.map(({ entity, fact, contentType, payload: given }, nth): SentEvent => {
-      const exported = given instanceof ExportedPayload ? given : undefined
-      const payload = toSent(exported ? exported.payload : given, nth, packer)
-      return { entity, fact, contentType, payload, isOpaque: exported?.isOpaque }
-    })
+    const sent = events.map(
+      ({ entity, fact, contentType, payload }, nth): SentEvent => ({
+        ...{ entity, fact, contentType },
+        payload: toSent(payload, nth, packer),
+      }),
+    )
     port.postMessage(sent)
     const reply = await new Promise<Reply>((resolve) => waiting.push(resolve))
     if ('error' in reply) throw fromData(reply.error)

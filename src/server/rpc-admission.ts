@@ -29,6 +29,7 @@ import type { JsonMatch } from '../types/index.js'
 import { type AdmittedConditions, admitConditions } from './core/conditions.js'
 import { outputsOf } from './core/schema-outputs.js'
 import { refuseWrongGuesses } from './rpc-guesses.js'
+import { withRepeats } from './rpc-repeats.js'
 
 export interface AdmittedClient {
   /** The store as the client sees it. */
@@ -69,7 +70,11 @@ export function admittingWriter(
     if (!channel.isOpen) throw closed()
     if (declared.name === APPEND_CALL.name) {
       const appending = writer.call(APPEND_CALL, submission)
-      return { result: appending.then((outcomes) => withReasons(outcomes, errors)) }
+      const explained = (packed: Uint8Array) => {
+        const outcomes = withReasons(packed, errors)
+        return schemas ? withRepeats(outcomes, given, submission, session, schemas) : outcomes
+      }
+      return { result: appending.then(explained) }
     }
     const [error] = errors.values()
     if (error !== undefined) throw fromData(error)

@@ -11,6 +11,7 @@ import {
   checkOwnDeclarations,
   type Declarations,
 } from '../log/personal/read/declarations.js'
+import { conversionOf } from '../log/read/conversion.js'
 import { checkRenames } from '../log/read/renames.js'
 
 const LOADING_MS = 30_000
@@ -74,9 +75,11 @@ export async function loadSchemas(
       encrypted: new Set(Array.isArray(encrypted) ? encrypted : []),
       personal: new Map([...declared, ...(ofStore ?? [])]),
       clear: checkClearFacts(clear, 'clear', declared),
+      conversion: conversionOf(undefined, formerly),
     })
   } catch (error) {
-    const exportOf = (argument: string): string => argument.replace('options.schemas', 'default')
+    const exportOf = (argument: string): string =>
+      argument.replace('options.schemas', 'default').replace('options.', '')
     throw refused(`whose export ${withArgumentNamed(error as Error, exportOf)}`)
   }
   const facts = Object.keys(byFact)

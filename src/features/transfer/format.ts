@@ -2,6 +2,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { describe } from '../../base/describe.js'
+import { REDACTED_TAG } from '../../base/index-tags.js'
 import { MAX_BYTES_OF } from '../../base/limits.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { isUint8 } from '../../base/validate/bytes.js'
@@ -51,16 +52,20 @@ export interface ImportedEvent {
   readonly names?: Readonly<Record<string, string>>
 }
 
-/** Returns the extra fields for an event that comes from a store's export. */
+/** Returns the fields for an event that comes from a store's export. */
 export function ofExport(
   checkpoint: string,
-  { fact }: NewEvent,
+  event: ImportedEvent['event'],
   redacted: unknown,
 ): Partial<ImportedEvent> {
+  const isRedacted = String(redacted) === 'true'
+  const { fact, tags = [] } = event
   // In stores from older releases, two events of an entity may share an id, but then their facts differ.
   return {
+    ...(isRedacted &&
+      Array.isArray(tags) && { event: { ...event, tags: [...tags, REDACTED_TAG] } }),
     checkpoint,
-    isRedacted: String(redacted) === 'true',
+    isRedacted,
     fact,
     secondId: () => uuidFrom(checkpoint),
   }
@@ -68,7 +73,7 @@ export function ofExport(
 
 /**
  * Returns the content type for an imported copy of an event. If a redaction removed the envelope from its JSON, only
- * the clear members remain. The copy is not marked as redacted, so with an envelope's content type it would count as
+ * the clear members remain. The engine has not redacted the copy, so with an envelope's content type it would count as
  * damaged.
  */
 export function typeOfCopy(

@@ -5,7 +5,6 @@ import { fromNative, hasCode, TetralogError, withArgumentNamed } from '../../bas
 import { isIndexTag } from '../../base/index-tags.js'
 import { within } from '../../base/loop/time.js'
 import { now, wait } from '../../base/platform.js'
-import { ExportedPayload } from '../../log/append/payload-schemas.js'
 import { InputError } from '../../log/codec/input-error.js'
 import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
@@ -13,6 +12,7 @@ import { readEvents } from '../../log/read/by-position.js'
 import { readEvent } from '../../log/read/single-events.js'
 import type { Bytes } from '../../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
+import { forSchemas } from './exported-payload.js'
 import type { ImportedEvent } from './format.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
@@ -196,7 +196,7 @@ export class Importer {
   }
 
   #eventOf(incoming: ImportedEvent): object {
-    return this.#store.queue.schemas ? forSchemas(incoming) : incoming.event
+    return this.#store.queue.schemas ? forSchemas(incoming, this.#store) : incoming.event
   }
 
   /** Finds out which events have an id that is stored, under either of their ids. */
@@ -303,11 +303,6 @@ const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
 const isSameLine = (one: ImportedEvent, other: ImportedEvent): boolean =>
   one.scope === other.scope &&
   isDeepStrictEqual({ ...one.event, metadata: null }, { ...other.event, metadata: null })
-
-function forSchemas({ event, checkpoint, isRedacted = false }: ImportedEvent): object {
-  if (checkpoint === undefined) return event
-  return { ...event, payload: new ExportedPayload(event.payload, isRedacted) }
-}
 
 type Identity = Pick<ImportedEvent, 'event' | 'scope' | 'fact'>
 

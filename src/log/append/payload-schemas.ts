@@ -4,13 +4,14 @@
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import { describe, isRecord } from '../../base/describe.js'
+import { describe, isRecord, messageOf } from '../../base/describe.js'
 import {
   CodedError,
   invalidArgument,
   limitExceeded,
   PAYLOAD_MAX_BYTES,
   payloadRefused,
+  withArgumentNamed,
 } from '../../base/errors.js'
 import { withheld } from '../../base/impersonal.js'
 import { invariant } from '../../base/invariant.js'
@@ -27,6 +28,7 @@ import { CheckFailure, type Validator, validatorOf } from '../codec/validators.j
 import { isEnvelopeType } from '../personal/codec/envelope.js'
 import type { Declarations } from '../personal/read/declarations.js'
 import type { KnownDeclarations } from '../personal/read/known-declarations.js'
+import type { Conversion } from '../read/conversion.js'
 import { RequiredFields } from '../read/required-fields.js'
 import { withOriginalDigits } from './schema-digits.js'
 
@@ -46,10 +48,21 @@ export class ExportedPayload {
   readonly payload: unknown
   /** Set for what is left of a redacted payload. It would match no schema, so it is not validated. */
   readonly isOpaque: boolean
+  /** Applies `formerly` and `upcast`. A payload that fails as it is must pass once it is converted. */
+  readonly convert: ((payload: unknown) => unknown) | undefined
+  /** Whether such a payload is then stored as converted. */
+  readonly storesConverted: boolean
 
-  constructor(payload: unknown, isOpaque: boolean) {
+  constructor(
+    payload: unknown,
+    isOpaque: boolean,
+    convert: ExportedPayload['convert'],
+    storesConverted: boolean,
+  ) {
     this.payload = payload
     this.isOpaque = isOpaque
+    this.convert = convert
+    this.storesConverted = storesConverted
   }
 }
 
@@ -71,6 +84,8 @@ export interface EnvelopeRules {
   readonly personal: Declarations
   /** The facts that are declared as clear. */
   readonly clear?: readonly string[]
+  /** Applies the export `formerly`. */
+  readonly conversion?: Conversion | undefined
 }
 
 export class PayloadSchemas {
@@ -155,19 +170,31 @@ export class PayloadSchemas {
     if (this.#isOpaque(fact, given, contentType, argument)) return unwrapped(given)
     this.#refuseIfTooLarge(unwrapped(given), argument)
     const value = decodePayload(unwrapped(given), contentType, argument)
+    if (given instanceof ExportedPayload)
+      return exportedToStore(validator, given, value, fact, argument, isEncrypted)
     const output = outputOf(validator, value, fact, argument, isEncrypted)
-    const isExported = given instanceof ExportedPayload
-    const absent = isExported
-      ? addedMember(value, output)
-      : absentInOutput(validator, value, output)
+    const absent = absentInOutput(validator, value, output)
     if (absent !== undefined)
       throw invalidArgument(
         memberPath(argument, isEncrypted ? [] : absent),
-        isExported
-          ? `is incomplete: an exported event is stored unchanged, and the schema of '${fact}' would add to it. Import older shapes with schemas: false (--no-schemas), and convert them with upcast`
-          : `would be incomplete once it is stored, because the schema of '${fact}' misses a field in its own output. Make that field optional, or transform the payload before the append`,
+        `would be incomplete once it is stored, because the schema of '${fact}' misses a field in its own output. Make that field optional, or transform the payload before the append`,
       )
-    return isExported ? given.payload : payloadToStore(output, value, given, argument)
+    return payloadToStore(output, value, given, argument)
+  }
+
+  /** Returns the payload to store, or undefined if the event is refused. With `remote`, it returns a promise. */
+  outputOrNone({ entity, fact, contentType, payload: given }: UncheckedEvent): unknown {
+    const payload = given instanceof ValidatedPayload ? given.given : given
+    if (this.remote !== undefined)
+      return this.remote([{ entity, fact, contentType, payload }]).then(
+        (changed) => (changed.has(0) ? changed.get(0) : payload),
+        () => undefined,
+      )
+    try {
+      return this.check(entity, fact, payload, contentType, 'event', true)
+    } catch {
+      return undefined
+    }
   }
 
   #refuseIfTooLarge(payload: unknown, argument: string): void {
@@ -179,6 +206,11 @@ export class PayloadSchemas {
   /** The facts that the server itself declares as personal. Their envelopes are accepted without a schema. */
   get personal(): Declarations | undefined {
     return this.#rules?.personal
+  }
+
+  /** The renames of a server's or command's module. A program has its own conversion. */
+  get conversion(): Conversion | undefined {
+    return this.#rules?.conversion
   }
 
   /** The facts that the server itself declares as clear. */
@@ -265,6 +297,56 @@ function outputOf(
     throw error instanceof CheckFailure ? schemaFailed(argument, error.cause, isEncrypted) : error
   }
 }
+
+/** Validates an exported payload, which the schema receives as `value`. */
+function exportedToStore(
+  validator: Validator,
+  { payload, convert, storesConverted }: ExportedPayload,
+  value: unknown,
+  fact: string,
+  argument: string,
+  isEncrypted: boolean,
+): unknown {
+  const refusalOf = (one: unknown): Error | undefined => {
+    try {
+      const added = addedMember(one, outputOf(validator, one, fact, argument, isEncrypted))
+      const problem = `is missing, and the schema of '${fact}' fills it in for new events only`
+      return added && invalidArgument(memberPath(argument, isEncrypted ? [] : added), problem)
+    } catch (error) {
+      return error as Error
+    }
+  }
+  let refusal = refusalOf(value)
+  if (refusal === undefined) return payload
+  if (convert !== undefined) {
+    let converted: unknown
+    try {
+      converted = convert(value)
+    } catch (error) {
+      const reason = isEncrypted ? withheld(error) : messageOf(error)
+      throw invalidArgument(
+        argument,
+        `made upcast throw: ${reason.replace(/\.$/, '')}. ${OLD_SHAPES}`,
+      )
+    }
+    refusal = refusalOf(converted ?? value)
+    if (refusal === undefined) {
+      if (!storesConverted) return payload
+      return isRawJson(payload)
+        ? withOriginalDigits(converted, payload.rawJSON, argument)
+        : converted
+    }
+  }
+  const { argument: name } = refusal as { readonly argument?: string }
+  if (!name?.startsWith(argument)) throw refusal
+  const problem = withArgumentNamed(refusal, () => '')
+    .trim()
+    .replace(/\.$/, '')
+  throw invalidArgument(name, `${problem}. ${OLD_SHAPES}`)
+}
+
+const OLD_SHAPES =
+  'If the event has an older shape, import it with the formerly and upcast that convert it, or with schemas: false (--no-schemas)'
 
 /** `value` is what the schema has received for the payload `given`. */
 function payloadToStore(

@@ -136,6 +136,27 @@ export function failedOutcomes(sequences: readonly number[], error: object): Uin
   return bytes
 }
 
+/** Packs the outcome of an append whose events are already stored, from a position on and with these versions. */
+export function duplicateOutcome(
+  sequence: number,
+  position: number,
+  versions: readonly number[],
+): Uint8Array {
+  const bytes = Buffer.alloc(OUTCOME.eachVersion + versions.length * 8)
+  bytes.writeUInt32LE(bytes.length, OUTCOME.length)
+  bytes.writeUInt32LE(sequence, OUTCOME.sequence)
+  bytes.writeUInt8(OUTCOME_STATUS.duplicate, OUTCOME.status)
+  bytes.writeUInt32LE(versions.length, OUTCOME.eventCount)
+  bytes.writeDoubleLE(position, OUTCOME.position)
+  bytes.writeDoubleLE(position + versions.length - 1, OUTCOME.lastPosition)
+  bytes.writeDoubleLE(versions[0] ?? -1, OUTCOME.version)
+  bytes.writeDoubleLE(versions.at(-1) ?? -1, OUTCOME.lastVersion)
+  bytes.writeUInt32LE(versions.length, OUTCOME.versionCount)
+  for (const [nth, version] of versions.entries())
+    bytes.writeDoubleLE(version, OUTCOME.eachVersion + nth * 8)
+  return bytes
+}
+
 /**
  * Creates the receipt of an append that was stored earlier. If an entity's name was purged, `known` is used in its
  * place. Without `known`, that entity is omitted from `versions`.

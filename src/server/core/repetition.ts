@@ -2,14 +2,14 @@
 // their ids, facts and payloads, and under an idempotency key nothing.
 
 import { TetralogError } from '../../base/errors.js'
-import { stringifyJson } from '../../base/platform.js'
 import { jsonLine } from '../../features/transfer/format.js'
 import { withoutSpaces } from '../../features/transfer/json-text.js'
-import { parseExact } from '../../log/codec/exact-numbers.js'
+import { isSamePayload, runSteps, sentEventOf } from '../../log/append/repeated-payload.js'
+import { comparerOf } from '../../log/append/repeats.js'
 import { JsonText } from '../../log/codec/json.js'
-import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
-import { storedFields } from '../../log/read/event.js'
+import { isEnvelopeType } from '../../log/personal/codec/envelope.js'
+import { storedBytes, storedFields } from '../../log/read/event.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import { contextOf, type Store } from '../../store.js'
 import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
@@ -63,32 +63,41 @@ export async function isRepetition(
   if (count !== events.length) return false
   const entities = new Set(events.map(({ entity }) => entity))
   if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
-  const { schemas } = contextOf(store, 'append').queue
-  const outputs =
-    schemas && (await outputsOf(schemas, events, contextOf(store, 'append').session.turns))
+  const { queue, session } = contextOf(store, 'append')
+  const { schemas } = queue
+  const outputs = schemas ? await outputsOf(schemas, events, session.turns) : undefined
+  const comparer = comparerOf(session, schemas)
+  const isRetry = (nth: number, stored: RecordedEvent) => {
+    const given = events[nth] as NewEvent
+    const isConverted = schemas !== undefined || Boolean(comparer.renames?.size)
+    if (!isConverted || [given, stored].some(({ contentType }) => isEnvelopeType(contentType)))
+      return false
+    if ((given.contentType ?? stored.contentType) !== stored.contentType) return false
+    const sent = sentEventOf(given, outputs ? outputs[nth] : given.payload)
+    return runSteps(isSamePayload(sent, stored, comparer))
+  }
   for await (const stored of store.all({ from: position, asOf: lastPosition })) {
     const nth = stored.position - position
     const given = events[nth] as NewEvent
-    const hasOutput =
-      outputs !== undefined &&
-      outputs[nth] !== given.payload &&
-      stringifyJson(outputs[nth]) === stringifyJson(exactPayloadOf(stored))
-    if (!isSame(given, stored, hasOutput)) return false
+    if (!hasSameFields(given, stored)) return false
+    if (!stored.redacted && !hasSameBytes(given, stored) && !(await isRetry(nth, stored)))
+      return false
   }
   return true
 }
 
-const exactPayloadOf = (event: RecordedEvent): unknown =>
-  kindOf(event.contentType) === PAYLOAD_KIND.json ? parseExact(event.text()) : event.payload
-
-/** `hasOutput` means that the stored payload is the schema's output for the submitted one. */
-function isSame(given: NewEvent, stored: RecordedEvent, hasOutput: boolean): boolean {
-  const tags = new Set(given.tags)
-  const { kind, payload, metadata } = storedFields(stored)
-  const isSamePayload = (): boolean =>
+function hasSameBytes(given: NewEvent, stored: RecordedEvent): boolean {
+  const { kind, payload } = storedFields(stored)
+  return (
     (given.contentType === undefined
       ? kind === kindOfValue(given.payload)
       : given.contentType === stored.contentType) && isSameValue(given.payload, payload)
+  )
+}
+
+/** Compares everything but the payload. */
+function hasSameFields(given: NewEvent, stored: RecordedEvent): boolean {
+  const tags = new Set(given.tags)
   return (
     given.entity === stored.entity &&
     given.fact === stored.fact &&
@@ -96,7 +105,7 @@ function isSame(given: NewEvent, stored: RecordedEvent, hasOutput: boolean): boo
     (given.clock === undefined || isSameValue(given.clock, stored.clock)) &&
     (stored.redacted || tags.size === stored.tags.length) &&
     stored.tags.every((tag) => tags.has(tag)) &&
-    (stored.redacted || ((hasOutput || isSamePayload()) && isSameValue(given.metadata, metadata)))
+    (stored.redacted || isSameValue(given.metadata, storedBytes(stored).metadata))
   )
 }
 

@@ -10,7 +10,6 @@ import type { CheckedFilter } from '../../read/checked-filter.js'
 import { admitsFact } from '../../read/patterns.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import type { PersonalData } from '../read/personal-data.js'
-import type { Plaintext } from './repeated-plaintext.js'
 
 /** The append that a condition or an envelope belongs to. */
 export interface OwningAppend {
@@ -18,8 +17,6 @@ export interface OwningAppend {
   refusal?: unknown
   /** The option `signal`, which is validated together with the other options. */
   signal?: AbortSignal | undefined
-  /** Kept until the append settles, for those of its encrypted events that have ids. */
-  plaintexts?: Plaintext[] | undefined
 }
 
 interface Search {

@@ -12,7 +12,6 @@ import { memberPath } from '../../codec/json.js'
 import type { Packer } from '../../codec/packer.js'
 import { BYTES_TYPE, checkPayloadKind, JSON_TYPE, kindOf, TEXT_TYPE } from '../../codec/payload.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
-import type { Session } from '../../read/session.js'
 import { NONCE_BYTES, TAG_BYTES } from '../codec/cipher.js'
 import {
   checkSubject,
@@ -52,8 +51,6 @@ export interface Encryption {
   isVerified(fact: string): boolean
   /** Whether the store's token is limited to a tenant. */
   readonly isLimited: boolean
-  /** Reads the stored events of a duplicate, to compare them. */
-  readonly session: Session
 }
 
 /** An event that is to be encrypted. */
@@ -275,18 +272,13 @@ export class EnvelopePacker {
   }
 
   /** Copies the plaintext that was written from an offset on, before `end()` encrypts it. */
-  keepPlaintext(index: number, from: number): void {
+  plaintextFrom(from: number): { content: string | Uint8Array; isJson: boolean; subject: string } {
     const { bytes, at } = this.#packer
-    const payload = this.#fields
-      ? Buffer.from(`{${this.#fields.map(({ text }) => text)}}`)
+    const content = this.#fields
+      ? `{${this.#fields.map(({ text }) => text)}}`
       : Buffer.from(bytes.subarray(from, at))
-    this.#owner.plaintexts ??= []
-    this.#owner.plaintexts.push({
-      index,
-      subject: this.#subject,
-      contentType: this.#contentType,
-      payload,
-    })
+    const isJson = kindOf(this.#contentType) === PAYLOAD_KIND.json
+    return { content, isJson, subject: this.#subject }
   }
 
   /** Turns the payload that was written since `begin()` into an envelope, and returns the envelope's length. */

@@ -3,7 +3,7 @@
 
 import { describe } from '../../../base/describe.js'
 import { CodedError, invalidArgument } from '../../../base/errors.js'
-import { ERASURE_TAG, isIndexTag } from '../../../base/index-tags.js'
+import { ERASURE_TAG, isIndexTag, REDACTED_TAG } from '../../../base/index-tags.js'
 import { isSystemEvent } from '../../../base/system-events.js'
 import { suggest } from '../../../base/validate/suggestion.js'
 import { memberPath } from '../../codec/json.js'
@@ -124,7 +124,8 @@ const TAG_SURVIVES =
   'would survive an erasure, because tags are never encrypted. If it is personal, put it in a searchable field of the payload.'
 
 /** Whether a tag comes from the program, and not from the store. */
-export const isOwnTag = (tag: string): boolean => !isIndexTag(tag) && tag !== ERASURE_TAG
+export const isOwnTag = (tag: string): boolean =>
+  !isIndexTag(tag) && tag !== ERASURE_TAG && tag !== REDACTED_TAG
 
 /** The store's own events need no declaration. Nor does the record of an erasure, whose purpose is to outlast it. */
 export const isAlwaysClear = ({ entity, fact, tags }: ClearEvent): boolean =>
