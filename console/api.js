@@ -4,7 +4,7 @@ import { membersOf } from './json.js'
 
 /** @import { EventJson } from '../src/types/events.js' */
 /** @import { Damage, StoreStats } from '../src/types/store.js' */
-/** @typedef {StoreStats & { id: string, readOnly: boolean, damage?: Damage[] }} Stats */
+/** @typedef {StoreStats & { id: string, readOnly: boolean, damage?: Damage[], tombstones: number }} Stats */
 /** @typedef {'read' | 'append' | 'admin'} Right */
 /**
  * An event with the JSON of payload and metadata as text, because parsing would round long numbers.
@@ -15,19 +15,33 @@ import { membersOf } from './json.js'
 
 /** A page of events ends early after this many characters: a single payload may have 48 MiB. */
 const PAGE_CHARACTERS = 8_000_000
+const SEND_TIMEOUT_MS = 60_000
+/** Begins the last line of a list that failed part of the way through. */
+const PROBLEM_LINE = '{"problem":'
 
 /** An error response of the server. Status 0 means that there was no response. */
 export class Problem extends Error {
+  /** Whether the request may have changed the store all the same. */
+  mayHaveActed = false
+
   /**
    * @param {number} status
    * @param {string} detail
-   * @param {string} [code]
+   * @param {{ code?: string, reason?: string, written?: boolean | 'unknown' }} [fields]
    */
-  constructor(status, detail, code) {
+  constructor(status, detail, { code, reason, written } = {}) {
     super(detail)
     this.status = status
     this.code = code
+    this.reason = reason
+    this.written = written
   }
+}
+
+/** @param {string} json The body of an error response. */
+export function problemOf(json) {
+  const { status, detail, ...fields } = JSON.parse(json)
+  return new Problem(status, detail, fields)
 }
 
 const noResponse = () => new Problem(0, 'The server did not respond.')
@@ -38,6 +52,11 @@ const noResponse = () => new Problem(0, 'The server did not respond.')
  */
 export function isOutage(error) {
   return error instanceof Problem && [0, 502, 503, 504].includes(error.status)
+}
+
+/** @param {unknown} error */
+export function isDamage(error) {
+  return error instanceof Problem && error.code === 'ERR_CORRUPT'
 }
 
 /** @param {unknown} error */
@@ -54,13 +73,19 @@ async function request(path, init) {
     throw noResponse()
   })
   if (response.ok) return response
-  const { detail, code } = await response.json().catch(() => ({}))
+  const { detail, ...fields } = await response.json().catch(() => ({}))
   throw new Problem(
     response.status,
     detail ?? `The server responded with status ${response.status}.`,
-    code,
+    fields,
   )
 }
+
+/** @param {Response} response */
+const textOf = (response) =>
+  response.text().catch(() => {
+    throw noResponse()
+  })
 
 /**
  * @param {string} path
@@ -68,10 +93,7 @@ async function request(path, init) {
  * @param {RequestCredentials} [credentials]
  */
 export async function getText(path, signal, credentials = 'same-origin') {
-  const response = await request(path, { signal, credentials })
-  return response.text().catch(() => {
-    throw noResponse()
-  })
+  return textOf(await request(path, { signal, credentials }))
 }
 
 /**
@@ -84,24 +106,38 @@ export async function getJson(path, signal, credentials) {
 }
 
 /**
+ * Sends a request that changes nothing, such as a dry run, and returns its result.
  * @param {'POST' | 'DELETE'} method
  * @param {string} path
  * @param {object} [body]
  */
-export async function send(method, path, body) {
+export async function ask(method, path, body) {
   const content = body && {
     body: JSON.stringify(body),
     headers: { 'content-type': 'application/json' },
   }
-  return request(path, { method, ...content })
+  const signal = AbortSignal.timeout(SEND_TIMEOUT_MS)
+  return JSON.parse((await textOf(await request(path, { method, signal, ...content }))) || '{}')
 }
+
+/**
+ * Sends a request that changes something, and returns its result.
+ * @type {typeof ask}
+ */
+export const send = (method, path, body) =>
+  ask(method, path, body).catch((error) => {
+    // Only a refusal proves that nothing has happened. A proxy's error says nothing about the server.
+    if (error instanceof Problem && (error.status === 0 || error.status >= 500))
+      error.mayHaveActed = error.written !== false
+    throw error
+  })
 
 /**
  * @param {string} path
  * @param {AbortSignal} signal
  */
 async function* linesOf(path, signal) {
-  const { body } = await request(path, { signal })
+  const { body } = await request(path, { signal, headers: { prefer: 'problem-line' } })
   if (body === null) return
   const reader = body.pipeThrough(new TextDecoderStream()).getReader()
   try {
@@ -114,7 +150,9 @@ async function* linesOf(path, signal) {
       const pieces = value.split('\n')
       const rest = pieces.pop()
       for (const piece of pieces) {
-        yield partialLine + piece
+        const line = partialLine + piece
+        if (line.startsWith(PROBLEM_LINE)) throw problemOf(line.slice(PROBLEM_LINE.length, -1))
+        yield line
         partialLine = ''
       }
       partialLine += rest

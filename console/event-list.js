@@ -6,19 +6,25 @@ import { preview } from './content.js'
 import { h } from './dom.js'
 import { isEncrypted } from './envelope.js'
 import { encryptionMark } from './erasures.js'
-import { dayAndTime } from './format.js'
+import { dayAndTime, zoneAt } from './format.js'
 import { badge, nameLink, positionLink, step, table } from './parts.js'
 
 /** @import { StoredEvent } from './api.js' */
 
 const PAGE = 50
 
-/** @param {HTMLTableSectionElement} rows */
-export function eventTable(rows) {
+/** @typedef {Parameters<typeof step>} Step */
+/** @typedef {'Recorded' | 'Occurred'} Time Which time of its events a table shows. */
+
+/**
+ * @param {HTMLTableSectionElement} rows
+ * @param {Time} [time]
+ */
+export function eventTable(rows, time = 'Recorded') {
   /** @type {[string, string][]} */
   const columns = [
     ['Position', 'at'],
-    ['Recorded', 'when'],
+    [time, 'when'],
     ['Entity', 'who'],
     ['Version', 'nth'],
     ['Fact', 'what'],
@@ -28,7 +34,19 @@ export function eventTable(rows) {
 }
 
 /** @param {StoredEvent} event */
-export function eventRow(event) {
+export const eventRow = (event) => rowAt(event, event.recordedAt)
+
+/**
+ * A row with the time by the event's own clock, which is what a search by time compares.
+ * @param {StoredEvent} event
+ */
+export const occurredRow = (event) => rowAt(event, event.occurredAt)
+
+/**
+ * @param {StoredEvent} event
+ * @param {string | undefined} time
+ */
+function rowAt(event, time) {
   const link = positionLink(event.position)
   // Keyboard users follow the link. A click anywhere in the row does the same, unless it selects text.
   const click = (/** @type {Event} */ { target }) => {
@@ -39,8 +57,13 @@ export function eventRow(event) {
     'tr',
     { click },
     h('td', { class: 'at' }, link),
-    h('td', { class: 'when' }, recorded(event)),
-    h('td', { class: 'who' }, nameLink('entity', event.entity)),
+    h('td', { class: 'when' }, time === undefined ? '–' : timeOf(time)),
+    h(
+      'td',
+      { class: 'who' },
+      nameLink('entity', event.entity),
+      event.scope !== '' && nameLink('scope', event.scope),
+    ),
     h('td', { class: 'nth' }, `v${event.version}`),
     h('td', { class: 'what' }, nameLink('fact', event.fact)),
     h('td', { class: 'preview' }, marks(event), preview(event)),
@@ -55,16 +78,16 @@ export function marks(event) {
   ]
 }
 
-/** @param {StoredEvent} event */
-export function recorded({ recordedAt }) {
-  const [day, time] = dayAndTime(recordedAt)
-  const attributes = { datetime: recordedAt, title: recordedAt }
-  return h('time', attributes, h('span', { class: 'faint' }, day), ` ${time}`)
+/** @param {string} iso */
+export function timeOf(iso) {
+  const [day, time] = dayAndTime(iso)
+  const faint = (/** @type {string} */ text) => h('span', { class: 'faint' }, text)
+  return h('time', { datetime: iso, title: iso }, faint(day), ` ${time} `, faint(zoneAt(iso)))
 }
 
 /**
- * Reads the page that `before` or `after` in an address names, and makes the links to its neighbours. A page is named by
- * a position and not by a number, so its address shows the same events tomorrow.
+ * Reads the page that `before` or `after` in an address names, and finds the addresses of its neighbours. A page is named
+ * by a position and not by a number, so its address shows the same events tomorrow.
  * @param {object} list
  * @param {URLSearchParams} list.filters
  * @param {URLSearchParams} list.query
@@ -87,12 +110,23 @@ export async function readPage({ filters, query, isNewestFirst, addressOf }, sig
   const hasOlder =
     oldest !== undefined && (isBackwards ? hasMore : await hasAny({ before: oldest }))
   const hasNewer = newest !== undefined && (isBackwards ? await hasAny({ after: newest }) : hasMore)
-  const older = step('Older', hasOlder && addressOf({ before: oldest }), 'older')
-  const newer = step('Newer', hasNewer && addressOf({ after: newest }), 'newer')
-  const steps = isNewestFirst
-    ? [step('Newest', isPlaced && addressOf({})), newer, older]
-    : [step('First', isPlaced && addressOf({})), older, newer]
-  const pager =
-    (isPlaced || hasMore) && h('nav', { class: 'actions pager', 'aria-label': 'Pages' }, steps)
-  return { events: isNewestFirst ? events.reverse() : events, pager, isPlaced }
+  /** @type {[Step, Step]} */
+  const [older, newer] = [
+    ['Older', hasOlder && addressOf({ before: oldest }), 'older'],
+    ['Newer', hasNewer && addressOf({ after: newest }), 'newer'],
+  ]
+  /** @type {Step} */
+  const start = [isNewestFirst ? 'Newest' : 'First', isPlaced && addressOf({})]
+  const steps = isNewestFirst ? [start, newer, older] : [start, older, newer]
+  return {
+    events: isNewestFirst ? events.reverse() : events,
+    steps: isPlaced || hasMore ? steps : [],
+    isPlaced,
+  }
+}
+
+/** @param {Step[]} steps */
+export function pager(steps) {
+  const links = steps.map((one) => step(...one))
+  return links.length > 0 && h('nav', { class: 'actions pager', 'aria-label': 'Pages' }, links)
 }

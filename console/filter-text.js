@@ -7,6 +7,8 @@ import { membersOf } from './json.js'
 /** The star that a plain name may end in. */
 const PLAIN_STAR = { entity: /\*$/, scope: /(^|\/)\*$/, fact: '' }
 const LOCAL_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?))?$/
+/** In an address, such a time is in UTC. */
+const WITHOUT_ZONE = /^(?:\d{4}-\d\d-\d\d|\d{4}-?\d\d-?\d\d[T ][\d:.,]+)$/i
 const WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/
 /** The defaults for the missing parts of a time. The end of a range includes its whole day, minute or second. */
 const TIME_OF_DAY = { since: '00:00:00.000', until: '23:59:59.999', asOf: '23:59:59.999' }
@@ -46,6 +48,7 @@ export function typedOf(parameter, value) {
     case 'since':
     case 'until':
     case 'asOf': {
+      if (WITHOUT_ZONE.test(value)) return `${value} UTC`
       if (!WITH_ZONE.test(value) || Number.isNaN(Date.parse(value))) return value
       const [day, time] = dayAndTime(value)
       const isSame = (/** @type {string} */ text) =>
@@ -59,14 +62,30 @@ export function typedOf(parameter, value) {
 
 /**
  * Converts a local time to UTC, so that an address shows the same events in every time zone.
- * @param {string} text
+ * @param {string} typed
  * @param {string} completion
  */
-function instantOf(text, completion) {
+function instantOf(typed, completion) {
+  const text = typed.replace(/(?<=\d[T ])\d:/, '0$&')
+  if (/ UTC$/i.test(text)) return text.slice(0, -' UTC'.length)
   const [, day, time = ''] = LOCAL_TIME.exec(text) ?? []
   const ms = Date.parse(`${day}T${time}${completion.slice(time.length)}`)
   // Date would accept 30 February as 2 March.
   return Number.isNaN(ms) || dayAndTime(ms)[0] !== day ? text : new Date(ms).toISOString()
+}
+
+/**
+ * Whether `since` is later than `until`, so that no event can match.
+ * @param {URLSearchParams} filters
+ */
+export function isBackwardsRange(filters) {
+  /** @param {'since' | 'until'} name */
+  const msOf = (name) => {
+    const value = filters.get(name) ?? ''
+    const [, day, time = ''] = LOCAL_TIME.exec(value) ?? []
+    return Date.parse(day ? `${day}T${time}${TIME_OF_DAY[name].slice(time.length)}Z` : value)
+  }
+  return msOf('since') > msOf('until')
 }
 
 /** @param {string} text */

@@ -37,6 +37,15 @@ export function dayAndTime(time) {
 /** @param {string | number} time */
 export const moment = (time) => dayAndTime(time).join(' ')
 
+const zoned = new Intl.DateTimeFormat('en', { timeZoneName: 'short' })
+
+/**
+ * Returns the name of the user's time zone at a time, such as `EST` or `GMT+9`.
+ * @param {string} time
+ */
+export const zoneAt = (time) =>
+  zoned.formatToParts(new Date(time)).find(({ type }) => type === 'timeZoneName')?.value ?? ''
+
 /** Invisible and bidirectional control characters, with which one name could pass for another. */
 const HIDDEN = /(?![\n\t])[\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu
 

@@ -1,14 +1,15 @@
 // @ts-check
-// The buttons with which an admin deletes or redacts one event.
+// The buttons with which an admin deletes or redacts one event, and the question about states that this would lose.
+import { adminHint, attempt, isAdmin } from './actions.js'
 import { go, showAgain, to } from './address.js'
-import { send } from './api.js'
+import { ask, send } from './api.js'
 import { metadataOf, payloadOf } from './content.js'
 import { confirmed } from './dialog.js'
-import { h, say } from './dom.js'
+import { h } from './dom.js'
 import { visible } from './format.js'
 import { membersOf } from './json.js'
-import { messageOf } from './parts.js'
 
+/** @import { Deleted } from '../src/types/deletion.js' */
 /** @import { StoredEvent } from './api.js' */
 
 const MAX_MEMBERS = 100
@@ -16,39 +17,43 @@ const UNDO = 'It can be undone until a compaction purges the data from the files
 
 /** @param {StoredEvent} event */
 export function hidingButtons(event) {
-  /** @type {(text: string, act: (event: StoredEvent) => Promise<void>) => HTMLElement} */
-  const button = (text, act) =>
-    h(
-      'button',
-      { type: 'button', click: () => act(event).catch((error) => say(messageOf(error))) },
-      text,
-    )
+  if (!isAdmin()) return [adminHint('delete or redact')]
+  /** @type {(text: string, done: string, act: (event: StoredEvent) => Promise<string | undefined>) => HTMLElement} */
+  const button = (text, done, act) => {
+    const click = () => attempt(`event ${event.position}`, done, () => act(event))
+    return h('button', { type: 'button', id: done, click }, text)
+  }
   const canRedact = hasContent(event) || event.tags.length > 0
-  return [...(canRedact ? [button('Redact', redact)] : []), button('Delete', remove)]
+  return [canRedact && button('Redact', 'redacted', redact), button('Delete', 'deleted', remove)]
 }
 
 /** @param {StoredEvent} event */
 const hasContent = ({ payload, metadata }) => (payload ?? metadata) !== undefined
 
 /**
- * Sends a deletion or redaction. If it would lose saved states, asks for confirmation first. Returns whether it was sent.
+ * Asks for confirmation if a dry run reports lost states. Returns the option that the real request then needs, or
+ * nothing if the user declines.
+ * @param {Deleted} dryRun
+ */
+export async function acceptedLosses({ lostStates = [], lostReadModels = [], partialTables = [] }) {
+  const lost = visible([...lostStates, ...lostReadModels, ...partialTables].join(', '))
+  if (lost === '') return { partial: false }
+  const reason = `A retention rule has hidden older events, so these cannot be rebuilt: ${lost}`
+  const isAccepted = await confirmed('Lose states?', ['Cancel', 'Lose them'], h('p', {}, reason))
+  return isAccepted ? { partial: true } : undefined
+}
+
+/**
+ * Sends a deletion or redaction of this very event. Returns nothing if the user declines.
  * @param {'deletions' | 'redactions'} path
  * @param {StoredEvent} event
  * @param {object} [options]
+ * @returns {Promise<Deleted | undefined>}
  */
-async function hide(path, { id, entity }, options) {
-  const body = { match: { id, entity: { exact: entity } }, ...options }
-  const dryRun = await send('POST', path, { ...body, dryRun: true })
-  const { lostStates = [], lostReadModels = [], partialTables = [] } = await dryRun.json()
-  const lost = visible([...lostStates, ...lostReadModels, ...partialTables].join(', '))
-  const reason = `A retention rule has hidden older events, so these cannot be rebuilt: ${lost}`
-  if (
-    lost !== '' &&
-    !(await confirmed('Lose states?', ['Cancel', 'Lose them'], h('p', {}, reason)))
-  )
-    return false
-  await send('POST', path, lost === '' ? body : { ...body, partial: true })
-  return true
+async function hide(path, { id, entity, position }, options) {
+  const body = { match: { id, entity: { exact: entity } }, upTo: position, ...options }
+  const losses = await acceptedLosses(await ask('POST', path, { ...body, dryRun: true }))
+  return losses && send('POST', path, { ...body, ...losses })
 }
 
 /** @param {StoredEvent} event */
@@ -59,9 +64,10 @@ async function remove(event) {
     ['Cancel', 'Delete the event'],
     effect,
   )
-  if (!isConfirmed || !(await hide('deletions', event))) return
-  say(`Event ${event.position} is deleted.`)
+  const deleted = isConfirmed && (await hide('deletions', event))
+  if (!deleted) return undefined
   go(to('deletions'))
+  return `Event ${event.position} ${deleted.events > 0 ? 'is' : 'was already'} deleted.`
 }
 
 /** @param {StoredEvent} event */
@@ -103,16 +109,19 @@ async function redact(event) {
     h('p', {}, `No reader will see what you select. ${UNDO}`),
     groups.map(({ element }) => element),
   )
-  if (!isConfirmed) return
+  if (!isConfirmed) return undefined
   const [whole, members, tags] = groups.map(({ chosen }) =>
     chosen().length > 0 ? chosen() : undefined,
   )
-  if (!whole && !members && !tags) return say('Nothing was selected, so nothing is redacted.')
-  const redactions = whole ? [{}, ...(tags ? [{ tags }] : [])] : [{ members, tags }]
-  try {
-    for (const options of redactions) if (!(await hide('redactions', event, options))) return
-    say(`Event ${event.position} is redacted.`)
-  } finally {
-    showAgain()
-  }
+  if (!whole && !members && !tags) return 'Nothing was selected, so nothing is redacted.'
+  const redacted = await hide(
+    'redactions',
+    event,
+    whole ? { content: true, tags } : { members, tags },
+  )
+  if (redacted === undefined) return undefined
+  showAgain()
+  return redacted.events > 0
+    ? `Event ${event.position} is redacted.`
+    : `What you selected of event ${event.position} was already hidden.`
 }

@@ -3,6 +3,7 @@
 import { getJson } from './api.js'
 import { fill, h } from './dom.js'
 import { number } from './format.js'
+import { current } from './fresh.js'
 import { card, messageOf, nameLink, positionLink } from './parts.js'
 import { session } from './session.js'
 
@@ -32,9 +33,16 @@ const howToLink = () =>
  */
 export function lineageCard(position, signal) {
   const content = h('div', { class: 'lineage' }, note('Searching the log…'))
-  getJson(`events/${position}/lineage`, AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]))
-    .then((lineage) => fill(content, graphOf(lineage, position)))
-    .catch((error) => fill(content, h('p', { class: 'error' }, messageOf(error))))
+  /** @param {AbortSignal} signal */
+  const read = (signal) =>
+    getJson(
+      `events/${position}/lineage`,
+      AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
+    )
+  current('the causes and effects', read, (lineage) => graphOf(lineage, position), signal).then(
+    (graph) => fill(content, graph),
+    (error) => fill(content, h('p', { class: 'error' }, messageOf(error))),
+  )
   return card('Causes and effects', undefined, content)
 }
 

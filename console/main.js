@@ -1,15 +1,14 @@
 // @ts-check
 // The web console lets operators inspect a store without writing code. It is plain JavaScript without a build step,
-// and uses only the server's HTTP API. This file routes each address to its view in views/, and reports outages.
+// and uses only the server's HTTP API. This file routes each address to its view in views/.
 import { here, showAgain, to } from './address.js'
 import { isOutage, needsToken } from './api.js'
-import { fill, h, part, showing } from './dom.js'
+import { fill, h, part } from './dom.js'
 import { visible } from './format.js'
-import { badge, failure, heading, loading, messageOf, step } from './parts.js'
-import { beat, onBeat, pulse } from './pulse.js'
+import { noteFormerStore, showNotices } from './notices.js'
+import { badge, failure, heading, loading, step } from './parts.js'
+import { beat, onBeat, poll, pulse } from './pulse.js'
 import { readSession, session } from './session.js'
-import { bucketNotice } from './views/backups.js'
-import { problemNotice } from './views/cluster.js'
 import { consumers } from './views/consumers.js'
 import { deletions } from './views/deletions.js'
 import { entity } from './views/entity.js'
@@ -51,19 +50,11 @@ const WHOLE_STORE_SECTIONS = ['overview', 'consumers']
 const RIGHTS = { read: 'May read', append: 'May append', admin: 'Admin' }
 
 const main = part('main')
-const drawProblems = showing(part('problem'), problemsNotice)
-
-/** @param {{ node?: Parameters<typeof problemNotice>[0], bucket?: Parameters<typeof bucketNotice>[0] }} problems */
-function problemsNotice({ node, bucket }) {
-  return problemNotice(node) ?? bucketNotice(bucket)
-}
-
-/** @param {typeof pulse.stats} stats */
-const showProblem = (stats) =>
-  drawProblems({ node: stats?.cluster?.problem, bucket: stats?.bucket?.problem })
 
 let currentView = new AbortController()
 let waitsForServer = false
+/** @type {string | undefined} The id of the store that the page shows. */
+let shownStore
 
 /** @param {boolean} movesFocus False for the first view, where the browser has already placed the focus. */
 async function show(movesFocus) {
@@ -75,7 +66,7 @@ async function show(movesFocus) {
   waitsForServer = false
   try {
     await signInWithLink(signal)
-    if (session.right === undefined) {
+    if (session.right === undefined || session.isOutdated) {
       fill(main, body)
       await readSession(signal)
       if (session.isLimited) pulse.stats = undefined
@@ -84,6 +75,7 @@ async function show(movesFocus) {
     // The address stays, so a link from a colleague leads to its view after signing in.
     const [view, section] = session.right === null ? [signInView] : viewAt(path)
     showBar(section)
+    showNotices()
     const shown = view(query, signal)
     document.title = [shown.title, visible(session.name ?? ''), 'Tetralog']
       .filter(Boolean)
@@ -98,12 +90,14 @@ async function show(movesFocus) {
     const content = await shown.body
     if (signal.aborted) return
     fill(body, content)
-    if (session.right !== null) showProblem(pulse.stats)
+    shownStore ??= pulse.stats?.id
+    showNotices()
     const next = staying() ?? main.querySelector('[autofocus]')
     if (document.activeElement === title) next?.focus({ preventScroll: true })
   } catch (error) {
     if (signal.aborted) return
-    if (needsToken(error) && session.right !== null) return askForToken()
+    if (needsToken(error)) await poll()
+    if (signal.aborted) return
     waitsForServer = isOutage(error)
     fill(body, failure(error))
   }
@@ -120,11 +114,6 @@ function viewAt(path) {
   const found = VIEWS.get(path)
   if (found === undefined) return [unknown]
   return isForbidden(found[1]) ? [events, 'events'] : found
-}
-
-function askForToken() {
-  session.right = null
-  showAgain()
 }
 
 /** @param {string | undefined} section */
@@ -146,24 +135,15 @@ function showBar(section) {
   fill(part('session'), badge(`${label}${isLimited ? ' (limited)' : ''}`, 'plain'), action)
 }
 
-function showConnection() {
-  const { error } = pulse
-  const notice = part('connection')
-  const wasLost = notice.hasChildNodes()
-  if (error === undefined || needsToken(error)) fill(notice)
-  else if (!wasLost) {
-    const what = isOutage(error) ? 'The connection to the server is lost.' : messageOf(error)
-    fill(notice, h('p', {}, h('strong', {}, what), ' This page may be out of date. Trying again…'))
-  }
-  if (needsToken(error)) askForToken()
-  else if (error === undefined && (wasLost || waitsForServer)) resume()
-}
-
-async function resume() {
-  // A restarted server may have a new admin token, so the one in the cookie may no longer be valid.
-  const before = JSON.stringify(session)
-  await readSession(currentView.signal).catch(() => {})
-  if (waitsForServer || JSON.stringify(session) !== before) showAgain()
+/** Shows the view afresh if the server is back, or has another store or session than the view was made for. */
+function followServer() {
+  const former = shownStore
+  shownStore = pulse.stats?.id
+  const isOtherStore = former !== undefined && shownStore !== undefined && former !== shownStore
+  if (isOtherStore) noteFormerStore(former)
+  showNotices()
+  if (pulse.error === undefined && (isOtherStore || session.isOutdated || waitsForServer))
+    showAgain()
 }
 
 /** @param {KeyboardEvent} pressed */
@@ -180,7 +160,6 @@ function onKey(pressed) {
 part('skip').addEventListener('click', () => main.querySelector('h1')?.focus())
 addEventListener('hashchange', () => show(true))
 addEventListener('keydown', onKey)
-onBeat(showConnection)
-onBeat(() => showProblem(session.right === null ? undefined : pulse.stats))
-beat(() => session.right !== null)
+onBeat(followServer)
+beat()
 show(false)

@@ -1,7 +1,7 @@
 // @ts-check
 // Components that several views share.
 import { here, showAgain, to } from './address.js'
-import { isOutage, Problem } from './api.js'
+import { isDamage, isOutage, Problem } from './api.js'
 import { h, say } from './dom.js'
 import { visible } from './format.js'
 
@@ -53,9 +53,19 @@ export function loading() {
   return h('div', { class: 'loading', role: 'status' }, 'Loading…')
 }
 
+const DAMAGE_ADVICE =
+  'Run “tetralog verify” on the store to learn what is affected, and then repair or restore it.'
+
 /** @param {unknown} error */
 export function messageOf(error) {
-  return visible(error instanceof Error ? error.message : String(error))
+  const message = visible(error instanceof Error ? error.message : String(error))
+  return isDamage(error) ? `${DAMAGE_ADVICE} The server reports: ${message}` : message
+}
+
+/** @param {unknown} error */
+function leadOf(error) {
+  if (isDamage(error)) return 'The store is damaged'
+  return isOutage(error) ? 'The server is unavailable' : 'This cannot be shown'
 }
 
 /** @param {unknown} error */
@@ -63,11 +73,7 @@ export function failure(error) {
   return h(
     'div',
     { class: 'card nothing failure', role: 'alert' },
-    h(
-      'p',
-      { class: 'lead' },
-      isOutage(error) ? 'The server is unavailable' : 'This cannot be shown',
-    ),
+    h('p', { class: 'lead' }, leadOf(error)),
     h('p', {}, messageOf(error)),
     error instanceof Problem && error.code !== undefined && h('code', {}, error.code),
     h('button', { type: 'button', click: showAgain }, 'Try again'),

@@ -1,7 +1,7 @@
 // @ts-check
-// Polls the store's statistics. They feed the plots, and show whether the server is reachable.
-import { getJson, Problem } from './api.js'
-import { session } from './session.js'
+// Polls the session and the store's statistics. They feed the plots, and show whether the server is reachable and what has changed.
+import { getJson } from './api.js'
+import { checkSession, session } from './session.js'
 
 /** @import { Stats } from './api.js' */
 /** @typedef {{ time: number, head: number, bytes: number }} Sample */
@@ -17,7 +17,12 @@ export const pulse = {
   samples: [],
   /** @type {unknown} The error of the last poll, if it failed. */
   error: undefined,
+  /** Changes whenever the store may have lost or regained events, or parts of them. */
+  revision: '',
 }
+
+/** How often the log was found to be another one, as after a restore. */
+let histories = 0
 
 const beats = new EventTarget()
 
@@ -28,21 +33,6 @@ const beats = new EventTarget()
  */
 export function onBeat(listener, signal) {
   beats.addEventListener('beat', listener, signal && { signal })
-}
-
-/**
- * Calls `read` after each successful poll, unless it is still running. If it fails, the page stays as it is.
- * @param {() => Promise<unknown>} read
- * @param {AbortSignal} signal
- */
-export function keepFresh(read, signal) {
-  let isReading = false
-  onBeat(async () => {
-    if (isReading || pulse.error !== undefined) return
-    isReading = true
-    await read().catch(() => {})
-    isReading = false
-  }, signal)
 }
 
 /** @param {AbortSignal} signal */
@@ -57,31 +47,28 @@ export async function readStats(signal) {
   if (time - (pulse.samples.at(-1)?.time ?? 0) >= POLL_MS / 2) {
     pulse.samples.push({ time, head: stats.head, bytes: stats.bytes })
   }
+  if (!isSame) histories++
+  pulse.revision = `${histories} ${stats.tombstones}`
   pulse.stats = stats
   return stats
 }
 
-/**
- * Polls once. A limited token may not read statistics, so only its validity is checked. An unknown session may be
- * limited too.
- * @param {AbortSignal} signal
- */
-async function poll(signal) {
-  if (session.right === undefined) await getJson('session', signal)
-  else if (!session.isLimited) await readStats(signal)
-  else if (!(await getJson('session', signal)).isLimited)
-    throw new Problem(401, 'The token is no longer valid.')
+/** Polls once. A limited token may not read statistics, and an unknown session may be limited. */
+export async function poll() {
+  const signal = AbortSignal.timeout(TIMEOUT_MS)
+  try {
+    await checkSession(signal)
+    if (session.right && !session.isLimited && !session.isOutdated) await readStats(signal)
+    pulse.error = undefined
+  } catch (error) {
+    pulse.error = error
+  }
+  beats.dispatchEvent(new Event('beat'))
 }
 
-/** @param {() => boolean} isWanted */
-export async function beat(isWanted) {
+export async function beat() {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS))
-    if (document.hidden || !isWanted()) continue
-    pulse.error = await poll(AbortSignal.timeout(TIMEOUT_MS)).then(
-      () => undefined,
-      (error) => error,
-    )
-    beats.dispatchEvent(new Event('beat'))
+    if (!document.hidden && session.right !== null) await poll()
   }
 }

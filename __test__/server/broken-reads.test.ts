@@ -1,11 +1,9 @@
 // Responses that meet damage after they have begun.
 import { expect, test } from 'vitest'
-import { allowWarnings } from '../helpers/warnings.js'
 import { damagedStore } from './damaged-store.js'
 import { served } from './servers.js'
 
 test('a read that fails part of the way through is aborted, or ends with its error on request', async () => {
-  allowWarnings('TETRALOG_PROBLEM')
   const { port } = await served({ store: await damagedStore() })
   const read = async (headers: Record<string, string>) =>
     (await fetch(`http://127.0.0.1:${port}/events?backwards=true`, { headers })).text()

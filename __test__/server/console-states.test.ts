@@ -5,6 +5,7 @@ import { pathToFileURL } from 'node:url'
 import type { Page } from 'playwright-core'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
+import { hasSeaweed, startSeaweed } from '../bucket/seaweed.js'
 import {
   declaringStore,
   encryptingStore,
@@ -13,6 +14,7 @@ import {
   secretOf,
 } from '../helpers/encryption.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { hasChromium } from './browser.js'
 import { browser, lists, POLLING, search, sees, useBrowser, visit } from './console.js'
@@ -76,6 +78,48 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
       ).toHaveLength(columns)
     }
   })
+
+  test.runIf(hasSeaweed)(
+    'the backups in an S3 server are shown through an outage (needs weed)',
+    { timeout: 240_000 },
+    async () => {
+      const s3 = await startSeaweed()
+      onTestFinished(s3.stop)
+      const relay = await relayTo(s3.port)
+      const inS3 = (endpoint: string) => ({
+        url: s3.url({ endpoint }),
+        credentials: s3.credentials,
+      })
+      await using vault = await Store.open(temporaryFolder(), { bucket: inS3(s3.endpoint) })
+      await using store = await Store.open(temporaryFolder(), {
+        bucket: inS3(`http://127.0.0.1:${relay.port}`),
+        encryption: { keys, vault },
+      })
+      await store.append(secretOf('a'))
+      await store.upload()
+      const page = await overviewOf(store)
+      await showsBackups(page, ['up to date', 'up to date'])
+      await sees(page, 'Events up to position 0 are in the bucket.')
+
+      relay.target = undefined
+      relay.reset()
+      await store.append(secretOf('a'))
+      const states = () => page.locator('.backups .badge').allTextContents()
+      await expect
+        .poll(states, { timeout: 120_000 })
+        .toEqual([expect.stringMatching(/^failing, \d+ s behind$/), 'up to date'])
+      await sees(page, 'The backup is falling behind.')
+      const text = await page.locator('body').textContent()
+      expect(text).toContain('Events up to position 0 are in the bucket.')
+      expect(text).not.toContain(s3.credentials.secretAccessKey)
+
+      relay.target = s3.port
+      await store.upload()
+      await showsBackups(page, ['up to date', 'up to date'])
+      await sees(page, 'Events up to position 1 are in the bucket.')
+      expect(await page.locator('#problem').textContent()).toBe('')
+    },
+  )
 
   test('a vault without a bucket is an alarm if the store has one', async () => {
     allowWarnings('BUCKET_FAILING')

@@ -20,6 +20,7 @@ import {
   link,
   lists,
   POLLING,
+  park,
   search,
   sees,
   useBrowser,
@@ -52,18 +53,6 @@ describe('the files of the console', () => {
 
 const down = (from: number, to: number, by = 1) =>
   Array.from({ length: (from - to) / by + 1 }, (_, nth) => from - nth * by)
-
-/** Runs a consumer that parks the entities in `failing`. Gives the entities of the events that it handles. */
-async function park(store: Store, name: string, failing: Set<string>, message: string) {
-  const handled: string[] = []
-  const handle = ({ entity }: { entity: string }) => {
-    if (failing.has(entity)) throw new Error(message)
-    handled.push(entity)
-  }
-  const options = { attempts: 1, onRetry() {}, onParked() {}, onPaused() {} }
-  await (await store.consume(name, {}, handle, { from: 'start', ...options })).upTo()
-  return handled
-}
 
 describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   useBrowser()
@@ -401,7 +390,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     'the live tail misses and repeats nothing over a restart, when the proxy answers with %s',
     { tags: 'slow' },
     async (how) => {
-      const { store, page, open, stop, start, refused } = await visit()
+      const { store, page, open, stop, start } = await visit()
       await store.append(eventsOf('e', 1))
       await open('live')
       await sees(page, 'Following')
@@ -410,7 +399,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
       await stop(how)
       await store.append(eventsOf('e', 2))
       await sees(page, 'The connection to the server is lost.')
-      await expect.poll(() => refused, POLLING).toContain('text/event-stream')
+      await sees(page, 'Reconnecting…')
       await start()
       await lists(page, [3, 2, 1, 0])
       await page.getByText('The connection to the server is lost.').waitFor({ state: 'detached' })
@@ -428,13 +417,13 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await page.keyboard.insertText(token)
     await page.keyboard.press('Enter')
     failing.delete('a')
-    await button(page, 'Retry a').click()
+    await button(page, 'Retry event 0').click()
     await expect.poll(() => handled, POLLING).toContain('a')
-    await button(page, 'Skip b').click()
+    await button(page, 'Skip event 2').click()
     await button(page, 'Keep it parked').click()
     expect((await store.consumers.get('mail/eu'))?.parked).toBe(1)
     failing.clear()
-    await button(page, 'Skip b').click()
+    await button(page, 'Skip event 2').click()
     await button(page, 'Skip the event').click()
     await page.getByText('Parked by').waitFor({ state: 'detached' })
     expect(handled).not.toContain('b')
@@ -519,7 +508,7 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     const parked = await store.consumers.parked('c').toArray()
     const queries = new Set<string>()
     page.on('request', (sent) => {
-      if (sent.url().includes('/parked')) queries.add(new URL(sent.url()).search)
+      if (sent.url().includes('/c/parked')) queries.add(new URL(sent.url()).search)
     })
     await open('consumers')
     await sees(page, 'These are the first 50 of 501.')
@@ -527,8 +516,12 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await open(`event?position=${parked[0]?.position}`)
     await sees(page, /parked by c .* It was never delivered\..*no due time/)
     await open(`event?position=${parked[500]?.position}`)
-    await sees(page, 'This one is not among the first 500')
-    expect([...queries]).toEqual(['?limit=50', '?limit=500'])
+    await sees(page, `Event ${parked[500]?.position}`)
+    await sees(page, 'This event is parked by c')
+    expect([...queries]).toEqual([
+      '?limit=51',
+      ...[0, 500].map((nth) => `?position=${parked[nth]?.position}`),
+    ])
   })
 
   test('an admin confirms a deletion that costs a table its expired events', {

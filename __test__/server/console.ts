@@ -29,15 +29,15 @@ export async function visit(
   const settings = serveOptions({ host: '127.0.0.1', port: 0, ...openUnlessGuarded(ofServer) })
   let serving = await listen(store, settings)
   let outage: 'cut' | 502 | undefined
-  const refused: string[] = []
+  /** Requests wait for it. */
+  let restarting: Promise<void> | undefined
   const complaints: string[] = []
-  const proxy = createServer((incoming, response) => {
+  const proxy = createServer(async (incoming, response) => {
+    await restarting
     const { url = '', method, headers } = incoming
     if (!url.startsWith('/store/')) complaints.push(`asked for ${url}`)
-    if (outage !== undefined) {
-      refused.push(headers.accept ?? '')
+    if (outage !== undefined)
       return outage === 'cut' ? response.destroy() : response.writeHead(outage).end()
-    }
     const port = new URL(serving.url).port
     const path = url.slice('/store'.length)
     const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false })
@@ -55,11 +55,11 @@ export async function visit(
 
   const context = await browser.newContext(ofBrowser)
   context.setDefaultTimeout(POLLING.timeout)
-  const page = await context.newPage()
-  page.on('pageerror', (error) => complaints.push(error.message))
-  page.on('console', (message) => {
+  context.on('weberror', (error) => complaints.push(error.error().message))
+  context.on('console', (message) => {
     if (/Content Security Policy|Trusted/.test(message.text())) complaints.push(message.text())
   })
+  const page = await context.newPage()
   onTestFinished(async () => {
     await context.close()
     proxy.close().closeAllConnections()
@@ -70,20 +70,53 @@ export async function visit(
   return {
     store,
     page,
-    refused,
     token: serving.token,
     signInUrl: root + new URL(serving.signInUrl).hash,
     open: (view: string) => page.goto(`${root}#/${view}`),
+    /** Opens a view in another tab. */
+    async tab(view: string) {
+      const other = await context.newPage()
+      await other.goto(`${root}#/${view}`)
+      return other
+    },
+    /** Gives the browser the cookie of a token, without the form. */
+    async signIn(token = serving.token) {
+      expect((await context.request.post(`${root}session`, { data: { token } })).ok()).toBe(true)
+    },
+    /** Restarts the server without refusing a request. */
+    restart() {
+      restarting = serving.close().then(async () => {
+        serving = await listen(store, settings)
+      })
+      return restarting
+    },
     async stop(how: 'cut' | 502) {
       outage = how
-      refused.length = 0
       await serving.close()
     },
-    async start() {
-      serving = await listen(store, settings)
+    async start(next = store) {
+      serving = await listen(next, settings)
       outage = undefined
     },
   }
+}
+
+/** Runs a consumer that parks the entities in `failing`. Gives the entities of the events that it handles. */
+export async function park(
+  store: Store,
+  name: string,
+  failing: Set<string>,
+  message: string,
+  more?: { concurrency: number },
+) {
+  const handled: string[] = []
+  const handle = ({ entity }: { entity: string }) => {
+    if (failing.has(entity)) throw new Error(message)
+    handled.push(entity)
+  }
+  const options = { attempts: 1, onRetry() {}, onParked() {}, onPaused() {}, ...more }
+  await (await store.consume(name, {}, handle, { from: 'start', ...options })).upTo()
+  return handled
 }
 
 export const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()

@@ -170,3 +170,25 @@ test.each(['delete', 'redact'])('so does the command %s', async (command) => {
   const { stdout } = await run('--yes', '--archive', archive, '--partial')
   expect(JSON.parse(stdout)).toMatchObject({ events: 1, partialTables })
 })
+
+test.each(['own', 'shared', 'readOnly'] as const)(
+  'the statistics count each removal and undo, without another read (%s store)',
+  async (how) => {
+    const [path, shared] = [temporaryFolder(), how === 'shared']
+    await using writer = await Store.open(path, { shared })
+    await writer.append(eventsOf('a', 3))
+    await using other = how === 'own' ? undefined : await Store.open(path, { [how]: true })
+    const { url } = await (other ?? writer).serve({ port: 0, anonymous: true })
+    const counts = (tombstones: number) =>
+      expect
+        .poll(async () => (await fetch(`${url}/stats`)).json(), { timeout: 20_000 })
+        .toMatchObject({ tombstones })
+    await counts(0)
+    const { id } = await writer.delete('a', { upTo: 0 })
+    await counts(1)
+    await writer.undelete(id)
+    await counts(2)
+    await writer.retention.set({ name: 'last', match: {}, maxCount: 1 })
+    await counts(3)
+  },
+)

@@ -3,8 +3,9 @@
 import { getJson } from '../api.js'
 import { h, showing } from '../dom.js'
 import { number, visible } from '../format.js'
+import { keepFresh } from '../fresh.js'
 import { badge, messageOf, terms } from '../parts.js'
-import { keepFresh, onBeat, pulse } from '../pulse.js'
+import { onBeat, pulse } from '../pulse.js'
 
 /** @import { Stats } from '../api.js' */
 /** @import { BucketStats } from '../../src/types/uploads.js' */
@@ -63,7 +64,7 @@ export function backupsCard(first, signal) {
   }
   draw()
   onBeat(draw, signal)
-  readVault().then(() => keepFresh(readVault, signal))
+  keepFresh('the vault’s backup', readVault, signal)()
   return place
 }
 

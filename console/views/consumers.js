@@ -1,24 +1,22 @@
 // @ts-check
 // Consumers with their lag, filters, timers and workers, and the events that they have parked.
-import { showAgain, to } from '../address.js'
-import { getJson, Problem, send } from '../api.js'
+import { getJson } from '../api.js'
 import { dueText, duration, filterLines } from '../consumer-text.js'
-import { confirmed } from '../dialog.js'
-import { h, say, showing } from '../dom.js'
+import { h, showing } from '../dom.js'
 import { counted, moment, number, visible } from '../format.js'
-import { badge, card, heading, messageOf, nothing, table, terms } from '../parts.js'
-import { keepFresh } from '../pulse.js'
+import { keepFresh } from '../fresh.js'
+import { badge, heading, nothing, table, terms } from '../parts.js'
+import { pulse } from '../pulse.js'
 import { session } from '../session.js'
+import { SteadyButtons } from '../steady.js'
+import { parkedCard, readParked } from './parked.js'
+import { isOfConsumer, watchProblems } from './problems.js'
 
-/** @import { ConsumerInfo, Parked as ParkedEvent, WorkerInfo } from '../../src/types/consumers.js' */
-/** @typedef {Omit<ParkedEvent, 'parkedAt'> & { parkedAt: string }} Parked */
+/** @import { ConsumerInfo, WorkerInfo } from '../../src/types/consumers.js' */
+/** @import { Problem } from '../../src/types/problems.js' */
 /** @typedef {Omit<ConsumerInfo, 'nextDueAt'> & { nextDueAt?: string }} Consumer */
-/** @typedef {Consumer & { next: { text: string, isOverdue: boolean } | undefined, isExpanded: boolean }} Row */
-/** @typedef {(action: 'retry' | 'skip', name: string, key?: string) => Promise<void>} Act */
+/** @typedef {Consumer & { next: ReturnType<typeof nextOf>, problems: string[], isExpanded: boolean }} Row */
 
-const SHOWN_PARKED = 50
-/** How many parked events of each consumer are searched for the event that is shown. */
-const SEARCHED_PARKED = 500
 /** What a row shows until it is expanded. */
 const SHOWN_WORKERS = 4
 const SHOWN_FILTER_LINES = 3
@@ -28,18 +26,6 @@ const OVERDUE_MS = 5000
 /** Listing parked events costs the server a count for each, so it is done rarely while the totals are unchanged. */
 const PARKED_EVERY_MS = 10_000
 
-/** @param {string} name */
-const pathOf = (name) => `consumers/${encodeURIComponent(name)}`
-
-/**
- * @param {string} name
- * @param {number} limit
- * @param {AbortSignal} signal
- * @returns {Promise<Parked[]>}
- */
-const firstParked = (name, limit, signal) =>
-  getJson(`${pathOf(name)}/parked?limit=${limit}`, signal)
-
 /** @type {import('../parts.js').View} */
 export function consumers(_query, signal) {
   const note =
@@ -47,100 +33,92 @@ export function consumers(_query, signal) {
   return { title: 'Consumers', top: heading('Consumers', note), body: read(signal) }
 }
 
-/**
- * Returns a notice for each consumer that has parked an event, or has parked too many to tell.
- * @param {number} position
- * @param {AbortSignal} signal
- */
-export async function parkedNotices(position, signal) {
-  /** @type {Consumer[]} */
-  const all = await getJson('consumers', signal)
-  const noticeOf = async (/** @type {Consumer} */ { name, parked: count }) => {
-    const events = await firstParked(name, SEARCHED_PARKED, signal)
-    const parked = events.find((event) => event.position === position)
-    const link = h('a', { href: to('consumers') }, h('bdi', {}, visible(name)))
-    if (parked === undefined) {
-      const rest = ` has parked ${number(count)} events. This one is not among the first ${SEARCHED_PARKED}; the others were not searched.`
-      return count > SEARCHED_PARKED && h('p', { class: 'faint' }, link, rest)
-    }
-    return h(
-      'p',
-      { class: 'notice bad' },
-      'This event is parked by ',
-      link,
-      ' since ',
-      h('time', {}, moment(parked.parkedAt)),
-      parked.attempts === 0
-        ? '. It was never delivered.'
-        : `, after ${counted(parked.attempts, 'attempt')}.`,
-      parked.waiting > 0 && ` ${counted(parked.waiting, 'event waits', 'events wait')} behind it.`,
-      h('code', { class: 'below' }, visible(parked.error)),
-    )
-  }
-  return Promise.all(all.filter(({ parked }) => parked > 0).map(noticeOf))
-}
-
 /** @param {AbortSignal} signal */
 async function read(signal) {
   const list = h('div', { class: 'card' })
   const parked = h('div', { class: 'stack' })
+  const buttons = new SteadyButtons(parked)
   /** @type {Consumer[]} */
   let all = []
+  /** @type {Problem[]} */
+  let problems = []
   /** @type {Set<string>} The list is redrawn whenever a number changes, so its elements cannot hold this. */
   const expanded = new Set()
+  /** @type {Map<string, string | undefined>} The key after which each consumer's page of parked events begins. */
+  const pages = new Map()
+  let [parkedOf, parkedAt] = ['', 0]
+
   const showRows = showing(list, (/** @type {Row[]} */ rows) => listOf(rows, toggle))
-  const showList = () =>
-    showRows(all.map((one) => ({ ...one, next: nextOf(one), isExpanded: expanded.has(one.name) })))
+  const showParked = showing(parked, (/** @type {import('./parked.js').Page[]} */ cards) =>
+    cards.map((page) => parkedCard(page, { act, turn })),
+  )
+  function showList() {
+    const rows = all.map((one) => ({
+      ...one,
+      next: nextOf(one),
+      problems: problemsOf(one, problems),
+      isExpanded: expanded.has(one.name),
+    }))
+    buttons.redraw(() => showRows(rows))
+  }
   /** @param {string} name */
   function toggle(name) {
     if (!expanded.delete(name)) expanded.add(name)
     showList()
   }
-  const showParked = showing(parked, (/** @type {[string, Parked[], number][]} */ cards) =>
-    cards.map(([name, events, count]) => parkedCard(name, events, count, act)),
-  )
 
-  let [parkedOf, parkedAt] = ['', 0]
-
-  async function refresh() {
+  /** @param {AbortSignal} signal */
+  async function readAll(signal) {
+    const { revision } = pulse
     all = await getJson('consumers', signal)
     showList()
     const stuck = all.filter((consumer) => consumer.parked > 0)
-    const state = JSON.stringify(stuck.map(({ name, parked, error }) => [name, parked, error]))
+    // An error may quote an event, and goes when that is redacted.
+    const state = JSON.stringify([
+      revision,
+      stuck.map(({ name, parked, error }) => [name, parked, error]),
+    ])
     if (state === parkedOf && Date.now() < parkedAt + PARKED_EVERY_MS) return
-    const events = await Promise.all(
-      stuck.map(({ name }) => firstParked(name, SHOWN_PARKED, signal)),
+    const cards = await Promise.all(
+      stuck.map((one) => readParked(one, pages.get(one.name), signal)),
     )
     ;[parkedOf, parkedAt] = [state, Date.now()]
-    showParked(stuck.map(({ name, parked }, nth) => [name, events[nth] ?? [], parked]))
+    for (const name of pages.keys())
+      if (cards.find((card) => card.name === name)?.isFirst !== false) pages.delete(name)
+    buttons.redraw(() => showParked(cards))
   }
 
-  /** @type {Act} */
-  async function act(action, name, key) {
-    try {
-      await send('POST', `${pathOf(name)}/${action}`, { key })
-      say(
-        action === 'skip'
-          ? 'The event is skipped.'
-          : 'Retrying. Events that fail again are parked again.',
-      )
-    } catch (error) {
-      say(`That did not work. ${messageOf(error)}`)
-      if (error instanceof Problem && error.code === 'ERR_FORBIDDEN') {
-        session.right = undefined
-        return showAgain()
-      }
-    }
-    parkedAt = 0
-    await refresh().catch(() => {})
+  /** @param {() => Promise<void>} action */
+  async function act(action) {
+    await buttons.during(async () => {
+      await action()
+      parkedAt = 0
+      await refresh()
+    })
     // The focused button was removed together with its event.
     if (document.activeElement === document.body)
       document.querySelector('h1')?.focus({ preventScroll: true })
   }
+  /** @type {import('./parked.js').Controls['turn']} */
+  const turn = (name, after) => act(async () => void pages.set(name, after))
 
-  await refresh()
-  keepFresh(refresh, signal)
+  await readAll(signal)
+  const refresh = keepFresh('the consumers', readAll, signal)
+  watchProblems((found) => {
+    problems = found
+    showList()
+  }, signal)
   return [list, parked]
+}
+
+/**
+ * Returns what is wrong with a consumer, apart from what its row shows anyway: that it is not running, or has parked events.
+ * @param {Consumer} consumer
+ * @param {Problem[]} all
+ */
+function problemsOf({ name, problem, running }, all) {
+  const own = all.filter((one) => running && one.name === name && isOfConsumer(one))
+  return own.length === 0 && problem !== undefined ? [problem] : own.map(({ message }) => message)
 }
 
 /**
@@ -171,7 +149,7 @@ function listOf(all, toggle) {
   return table('Consumers', 'consumers', columns, h('tbody', {}, rows))
 }
 
-/** @param {Consumer} consumer */
+/** @param {Row} consumer */
 function rowOf(consumer) {
   const { name, position, lag, unfinished, parked, missed, error } = consumer
   /** @type {(label: string, text: string, tone?: string) => HTMLElement} */
@@ -215,7 +193,7 @@ function nextOf({ nextDueAt, lag }) {
  * @param {(name: string) => void} toggle
  */
 function detailsOf(consumer, colspan, toggle) {
-  const { name, filters, due, problem, workers, isExpanded } = consumer
+  const { name, filters, due, problems, workers, isExpanded } = consumer
   const filter = filterLines(filters).map(visible)
   const whole = filter.join('\n')
   const start = filter.slice(0, SHOWN_FILTER_LINES).join('\n')
@@ -231,7 +209,7 @@ function detailsOf(consumer, colspan, toggle) {
     click: () => toggle(name),
   }
   const details = terms([
-    problem !== undefined && ['Problem', visible(problem)],
+    problems.length > 0 && ['Problem', visible(problems.join('\n'))],
     ['Filter', isExpanded || short === whole ? whole : `${short} …`],
     due !== undefined && ['Due', visible(dueText(due))],
     due !== undefined && ['Timers', timersOf(consumer)],
@@ -283,93 +261,11 @@ function workersOf(workers, isExpanded) {
   ]
 }
 
-/** @param {Consumer} consumer */
-function stateOf({ running, paused }) {
+/** @param {Row} consumer */
+function stateOf({ running, paused, problems }) {
   // A server that only reads the files cannot see what runs in the writer.
   if (session.readOnly && !running) return badge('Unknown', 'plain')
   if (paused) return badge('Failing', 'bad')
-  return running ? badge('Running', 'good') : badge('Not running', 'plain')
-}
-
-/**
- * @param {string} name
- * @param {Parked[]} events
- * @param {number} count
- * @param {Act} act
- */
-function parkedCard(name, events, count, act) {
-  const isAdmin = session.right === 'admin' && !session.readOnly
-  /** @type {(text: string, click: () => unknown, key?: string) => HTMLElement} */
-  const button = (text, click, key) => {
-    const id = encodeURIComponent(JSON.stringify([text, name, key]))
-    return h(
-      'button',
-      { type: 'button', id, click, 'aria-label': key ? `${text} ${key}` : undefined },
-      text,
-    )
-  }
-  const items = events.map((event) => {
-    const { key, position, waiting, attempts, error, parkedAt } = event
-    const skip = async () => (await confirmSkip(name, event)) && act('skip', name, key)
-    return h(
-      'li',
-      {},
-      h('h3', {}, h('bdi', {}, visible(key) || 'The whole log')),
-      isAdmin &&
-        h(
-          'div',
-          { class: 'actions' },
-          button('Retry', () => act('retry', name, key), key),
-          button('Skip', skip, key),
-        ),
-      h('pre', { class: 'error' }, visible(error)),
-      terms([
-        [
-          'Event',
-          h(
-            'a',
-            { href: to('event', { position }), 'aria-label': `Event ${position}` },
-            String(position),
-          ),
-        ],
-        ['Attempts', attempts === 0 ? 'none, never delivered' : number(attempts)],
-        ['Waiting behind it', number(waiting)],
-        ['Parked', moment(parkedAt)],
-      ]),
-    )
-  })
-  const action = isAdmin
-    ? button('Retry all', () => act('retry', name))
-    : h(
-        'a',
-        { href: to('sign-in', { next: to('consumers') }) },
-        'Sign in as admin to retry or skip',
-      )
-  return card(
-    ['Parked by ', h('bdi', {}, visible(name))],
-    !session.readOnly && action,
-    h('ul', { class: 'parked' }, items),
-    events.length === SHOWN_PARKED &&
-      count > SHOWN_PARKED &&
-      h('p', { class: 'card-foot' }, `These are the first ${events.length} of ${number(count)}.`),
-  )
-}
-
-/**
- * @param {string} name
- * @param {Parked} event
- * @returns {Promise<boolean>}
- */
-function confirmSkip(name, { position }) {
-  return confirmed(
-    `Skip event ${position}?`,
-    ['Keep it parked', 'Skip the event'],
-    h(
-      'p',
-      {},
-      'The consumer ',
-      h('bdi', {}, visible(name)),
-      ' will not handle it, and continues with the events after it. The event stays in the log.',
-    ),
-  )
+  if (!running) return badge('Not running', 'plain')
+  return problems.length > 0 ? badge('Held up', 'warning') : badge('Running', 'good')
 }

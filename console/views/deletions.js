@@ -1,13 +1,16 @@
 // @ts-check
 // The deletions and redactions that are in force.
-import { showAgain, to } from '../address.js'
-import { getJson, send } from '../api.js'
+import { attempt, isAdmin } from '../actions.js'
+import { to } from '../address.js'
+import { ask, getJson, send } from '../api.js'
 import { confirmed } from '../dialog.js'
-import { h, say } from '../dom.js'
+import { h, showing } from '../dom.js'
 import { counted, moment, visible } from '../format.js'
-import { heading, messageOf, nothing, terms } from '../parts.js'
-import { session } from '../session.js'
+import { keepFresh } from '../fresh.js'
+import { acceptedLosses } from '../hiding.js'
+import { heading, nothing, terms } from '../parts.js'
 
+/** @import { Deleted } from '../../src/types/deletion.js' */
 /** @typedef {Omit<import('../../src/types/deletion.js').Deletion, 'at'> & { at: string }} Deletion */
 
 const LIMIT = 200
@@ -20,16 +23,22 @@ export function deletions(_query, signal) {
 
 /** @param {AbortSignal} signal */
 async function read(signal) {
-  /** @type {Deletion[]} */
-  const all = await getJson(`deletions?limit=${LIMIT}`, signal)
-  return h(
-    'div',
-    { class: 'card' },
+  const place = h('div', { class: 'card' })
+  const show = showing(place, (/** @type {Deletion[]} */ all) => [
     all.length === 0
       ? nothing('Nothing is deleted or redacted')
-      : h('ul', { class: 'deletions' }, all.map(entry)),
+      : h(
+          'ul',
+          { class: 'deletions' },
+          all.map((one) => entry(one, refresh)),
+        ),
     all.length === LIMIT && h('p', { class: 'card-foot' }, `These are the newest ${LIMIT}.`),
-  )
+  ])
+  const readAll = async (/** @type {AbortSignal} */ signal) =>
+    show(await getJson(`deletions?limit=${LIMIT}`, signal))
+  const refresh = keepFresh('the deletions', readAll, signal)
+  await readAll(signal)
+  return place
 }
 
 /**
@@ -45,28 +54,54 @@ function eventsOf({ events, entities, firstPosition, lastPosition }) {
 }
 
 /** @param {Deletion} deletion */
-function partsOf({ kind, members = [], tags }) {
+function partsOf({ kind, members = [], tags, content }) {
   if (kind !== 'redact') return undefined
   const parts = members.map((name) => `“${visible(name)}”`)
+  if (content || (tags === undefined && parts.length === 0))
+    parts.push('the whole payload and metadata')
   if (tags !== undefined) parts.push(tags === 'all' ? 'all tags' : counted(tags, 'tag'))
-  return parts.join(', ') || 'the whole payload and metadata'
+  return parts.join(', ')
 }
 
-/** @param {Deletion} deletion */
-function entry(deletion) {
+/**
+ * Says what readers gain by an undo. That depends on the other deletions, so only the server can count it.
+ * @param {Deletion} deletion
+ * @param {Deleted} restored
+ * @param {'will see' | 'see'} see
+ */
+function effectOf(deletion, restored, see) {
+  if (restored.events === 0)
+    return `Readers ${see} nothing again, because a deletion, an expiry or another redaction still covers it.`
+  const [events, parts] = [eventsOf({ ...deletion, ...restored }), partsOf(deletion)]
+  const shown = parts === undefined ? events : `${parts} of ${events}`
+  return `Readers ${see} this again: ${shown}. What another redaction covers stays hidden.`
+}
+
+/**
+ * @param {Deletion} deletion
+ * @param {string} noun
+ */
+async function undo(deletion, noun) {
+  const path = `deletions/${deletion.id}`
+  /** @type {Deleted} */
+  const dryRun = await ask('DELETE', `${path}?dryRun=true`)
+  const effect = h('p', {}, effectOf(deletion, dryRun, 'will see'))
+  const isConfirmed = await confirmed(`Undo this ${noun}?`, ['Cancel', 'Undo it'], effect)
+  const losses = isConfirmed && (await acceptedLosses(dryRun))
+  if (!losses) return undefined
+  const restored = await send('DELETE', `${path}?partial=${losses.partial}`)
+  return `The ${noun} is undone. ${effectOf(deletion, restored, 'see')}`
+}
+
+/**
+ * @param {Deletion} deletion
+ * @param {() => unknown} refresh
+ */
+function entry(deletion, refresh) {
   const { id, kind, at, by, rule, compacted, firstPosition, lastPosition } = deletion
-  const [events, parts] = [eventsOf(deletion), partsOf(deletion)]
-  const undo = async () => {
-    const shown = parts === undefined ? events : `${parts} of ${events}`
-    const effect = h('p', {}, `Readers will see this again: ${shown}.`)
-    if (
-      !(await confirmed(`Undo this ${KINDS[kind].toLowerCase()}?`, ['Cancel', 'Undo it'], effect))
-    )
-      return
-    await send('DELETE', `deletions/${id}`).then(showAgain, (error) => say(messageOf(error)))
-  }
-  const canUndo =
-    session.right === 'admin' && !session.readOnly && kind !== 'retention' && !compacted
+  const [events, parts, noun] = [eventsOf(deletion), partsOf(deletion), KINDS[kind].toLowerCase()]
+  const click = () => attempt(`the ${noun}`, 'undone', () => undo(deletion, noun)).then(refresh)
+  const canUndo = isAdmin() && kind !== 'retention' && !compacted
   // A redacted event can still be read, and the neighbours of a deleted one show where it was.
   const href =
     kind === 'redact' && firstPosition === lastPosition
@@ -81,7 +116,7 @@ function entry(deletion) {
       `${KINDS[kind]} of `,
       lastPosition === undefined ? events : h('a', { href }, events),
     ),
-    canUndo && h('button', { type: 'button', click: undo }, 'Undo'),
+    canUndo && h('button', { type: 'button', id: `undo-${id}`, click }, 'Undo'),
     terms([
       parts !== undefined && ['Hides', h('bdi', {}, parts)],
       rule !== undefined && ['Rule', h('bdi', {}, visible(rule))],

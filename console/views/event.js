@@ -7,12 +7,13 @@ import { fill, h, say } from '../dom.js'
 import { hasClearFields, isEncrypted, subjectOf } from '../envelope.js'
 import { erasedAmong } from '../erasures.js'
 import { moment, size, visible } from '../format.js'
+import { current } from '../fresh.js'
 import { hidingButtons } from '../hiding.js'
 import { lineageCard } from '../lineage.js'
 import { card, copyButton, heading, messageOf, nameLink, nothing, step, terms } from '../parts.js'
 import { pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
-import { parkedNotices } from './consumers.js'
+import { parkedNotices } from './parked.js'
 
 /** @import { StoredEvent } from '../api.js' */
 
@@ -33,7 +34,37 @@ export function event(query, signal) {
  */
 async function read(position, actions, signal) {
   if (!/^\d+$/.test(position)) throw new Problem(400, 'A position is a whole number, from 0.')
-  const line = (await getText(`events/${position}`, signal)).trim()
+  // The parts that load by themselves end with the event that they were drawn for.
+  let drawn = new AbortController()
+  /** @param {Found | undefined} found */
+  function draw(found) {
+    drawn.abort()
+    drawn = new AbortController()
+    if (found !== undefined) return page(found, actions, AbortSignal.any([signal, drawn.signal]))
+    fill(actions, step('In the log', to('events', { before: Number(position) + 1 })))
+    const why = 'It is deleted or has expired, or it has not been appended yet.'
+    const link = !session.isLimited && h('a', { href: to('deletions') }, 'Show the deletions')
+    return h(
+      'div',
+      { class: 'card' },
+      nothing('There is no event at this position', h('p', {}, why), link),
+    )
+  }
+  return current('this event', (signal) => find(position, signal), draw, signal)
+}
+
+/** @typedef {NonNullable<Awaited<ReturnType<typeof find>>>} Found */
+
+/**
+ * @param {string} position
+ * @param {AbortSignal} signal
+ */
+async function find(position, signal) {
+  const text = await getText(`events/${position}`, signal).catch((error) => {
+    if (error.code !== 'ERR_NOT_FOUND') throw error
+  })
+  if (text === undefined) return undefined
+  const line = text.trim()
   const found = eventOf(line)
   const entity = new URLSearchParams({ entity: found.entity })
   const neighbour = async (/** @type {import('../address.js').Values} */ place) => {
@@ -42,24 +73,38 @@ async function read(position, actions, signal) {
     const other = page?.events[0]
     return other && to('event', { position: other.position })
   }
-  const [earlier, later, stats] = await Promise.all([
+  const subject = isEncrypted(found) ? subjectOf(found) : undefined
+  const [earlier, later, stats, erased] = await Promise.all([
     neighbour({ before: position, backwards: 'true' }),
     neighbour({ after: position }),
     session.isLimited ? undefined : (pulse.stats ?? readStats(signal).catch(() => undefined)),
+    subject === undefined ? [] : erasedAmong([subject]),
   ])
-  actions.append(
+  return { line, earlier, later, hasProof: stats?.integrity?.from === 0, erased }
+}
+
+/**
+ * @param {Found} found
+ * @param {HTMLElement} actions
+ * @param {AbortSignal} signal
+ */
+function page({ line, earlier, later, hasProof, erased }, actions, signal) {
+  const found = eventOf(line)
+  const { position } = found
+  fill(
+    actions,
     step('Previous version', earlier, 'earlier'),
     step('Next version', later, 'later'),
-    step('In the log', to('events', { before: found.position + 1 })),
+    step('In the log', to('events', { before: position + 1 })),
+    hasProof && proofButton(position, signal),
+    hidingButtons(found),
   )
-  if (stats?.integrity?.from === 0) actions.append(proofButton(found.position, signal))
-  if (session.right === 'admin' && !session.readOnly) actions.append(...hidingButtons(found))
   const [payload, metadata] = [payloadOf(found), metadataOf(found)]
   const redacted = 'Payload, metadata or tags of this event were redacted, in whole or in part.'
   return [
-    !session.isLimited && parkedPart(found.position, signal),
+    !session.isLimited && parkedNotices(position, signal),
     found.redacted && h('p', { class: 'notice warning' }, redacted),
-    isEncrypted(found) && (await encryptionNotice(found)),
+    isEncrypted(found) && encryptionNotice(found, erased),
     h(
       'div',
       { class: 'halves' },
@@ -76,37 +121,16 @@ async function read(position, actions, signal) {
           : card('Payload', undefined, nothing('No payload')),
         metadata && contentCard('Metadata', metadata, position),
       ),
-      lineageCard(found.position, signal),
+      lineageCard(position, signal),
     ),
   ]
 }
 
 /**
- * Returns an element that is filled later, because it needs the writer, which may be unavailable.
- * @param {number} position
- * @param {AbortSignal} signal
+ * @param {StoredEvent} event
+ * @param {string[] | null} erased Its subject if that is erased, or null if the server cannot tell.
  */
-function parkedPart(position, signal) {
-  const element = h('div', { class: 'stack' })
-  parkedNotices(position, signal).then(
-    (notices) => fill(element, notices),
-    (error) =>
-      fill(
-        element,
-        h(
-          'p',
-          { class: 'faint' },
-          `The console could not check whether this event is parked. ${messageOf(error)}`,
-        ),
-      ),
-  )
-  return element
-}
-
-/** @param {StoredEvent} event */
-async function encryptionNotice(event) {
-  const subject = subjectOf(event)
-  const erased = subject === undefined ? [] : await erasedAmong([subject])
+function encryptionNotice(event, erased) {
   const [what, rest] = hasClearFields(event)
     ? ['Part of the payload', ' The fields that you can read below are stored in plain text.']
     : ['The payload', '']
@@ -178,7 +202,7 @@ function fields(event) {
 /**
  * @param {string} title
  * @param {import('../content.js').Content} content
- * @param {string} position
+ * @param {number} position
  */
 function contentCard(title, content, position) {
   const what = title.toLowerCase()

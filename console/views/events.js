@@ -2,10 +2,29 @@
 // The events that match the filters, the newest first.
 import { FILTERS, filtersOf, go, LIVE_FILTERS, to } from '../address.js'
 import { h } from '../dom.js'
-import { eventRow, eventTable, readPage } from '../event-list.js'
+import { eventRow, eventTable, occurredRow, pager, readPage } from '../event-list.js'
 import { asOfNotice, filterForm } from '../filter-form.js'
+import { isBackwardsRange } from '../filter-text.js'
+import { current } from '../fresh.js'
 import { heading, nothing, step } from '../parts.js'
 import { session } from '../session.js'
+
+/** @type {[filters: string[], advice: string][]} */
+const ADVICE = [
+  [
+    ['entity', 'fact', 'scope', 'tag'],
+    'Names have to match in full. In an entity, fact or scope, * stands for any text.',
+  ],
+  [
+    ['payload', 'metadata'],
+    'Values have to match in full. Put quotes around a string of digits: zip = "10115".',
+  ],
+  [['payload'], 'The console cannot search encrypted fields.'],
+  [
+    ['since', 'until'],
+    'Since and Until compare the time at which an event occurred, not the time at which it was recorded.',
+  ],
+]
 
 /** @type {import('../parts.js').View} */
 export function events(query, signal) {
@@ -28,16 +47,29 @@ export function events(query, signal) {
  * @param {URLSearchParams} query
  * @param {AbortSignal} signal
  */
-async function read(filters, query, signal) {
+function read(filters, query, signal) {
   const addressOf = (/** @type {import('../address.js').Values} */ place) =>
     to('events', place, filters)
-  const page = await readPage({ filters, query, isNewestFirst: true, addressOf }, signal)
-  const content =
-    page.events.length > 0
-      ? eventTable(h('tbody', {}, page.events.map(eventRow)))
-      : noEvents(page.isPlaced, filters)
-  const notice = asOfNotice(filters.get('asOf'), to('events', { asOf: undefined }, filters))
-  return [notice, h('div', { class: 'card' }, content), page.pager]
+  const isByTime = filters.has('since') || filters.has('until')
+  /** @param {import('../api.js').StoredEvent[]} events */
+  const tableOf = (events) =>
+    isByTime
+      ? eventTable(h('tbody', {}, events.map(occurredRow)), 'Occurred')
+      : eventTable(h('tbody', {}, events.map(eventRow)))
+  return current(
+    'these events',
+    (signal) => readPage({ filters, query, isNewestFirst: true, addressOf }, signal),
+    ({ events, isPlaced, steps }) => [
+      asOfNotice(filters.get('asOf'), to('events', { asOf: undefined }, filters)),
+      h(
+        'div',
+        { class: 'card' },
+        events.length > 0 ? tableOf(events) : noEvents(isPlaced, filters),
+      ),
+      pager(steps),
+    ],
+    signal,
+  )
 }
 
 /**
@@ -52,13 +84,15 @@ function noEvents(isPlaced, filters) {
         ? 'There are no events that your token may read'
         : 'This store has no events',
     )
-  const advice =
-    'Names and values have to match in full. In an entity, fact or scope, * stands for any text. Put quotes around a string of digits: zip = "10115".'
-  const isOnPayload = [...filters.keys()].some((name) => name.startsWith('payload'))
+  if (isBackwardsRange(filters))
+    return nothing(
+      'No event matches',
+      h('p', {}, 'Since is later than Until. Swap them, or clear one.'),
+    )
+  const advice = ADVICE.filter(([names]) => filtersOf(filters, names).size > 0)
   return nothing(
     'No event matches',
-    h('p', {}, advice),
-    isOnPayload && h('p', {}, 'The console cannot search encrypted fields.'),
+    advice.map(([, text]) => h('p', {}, text)),
   )
 }
 

@@ -1,15 +1,15 @@
 // @ts-check
 // The live tail: the newest events, as they are appended.
 import { changed, filtersOf, LIVE_FILTERS, to } from '../address.js'
-import { eventOf, getEvents, isOutage } from '../api.js'
+import { eventOf, getEvents, isOutage, needsToken, problemOf } from '../api.js'
 import { fill, h } from '../dom.js'
 import { eventRow, eventTable } from '../event-list.js'
 import { filterForm } from '../filter-form.js'
 import { counted } from '../format.js'
+import { afterRemovals } from '../fresh.js'
 import { badge, failure, heading, nothing, step } from '../parts.js'
-import { readStats } from '../pulse.js'
+import { poll, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
-import { follow } from '../tail.js'
 
 const KEPT = 200
 const INITIAL_EVENTS = 20
@@ -38,7 +38,10 @@ class Tail {
   #waitingCharacters = 0
   #drawing = 0
   #arrived = 0
+  #revision = pulse.revision
   #rows = h('tbody')
+  /** @type {WeakMap<Element, number>} */
+  #positions = new WeakMap()
   #state = h('span', { role: 'status' })
   #count = h('span', { class: 'faint' })
   #button = h(
@@ -70,11 +73,13 @@ class Tail {
     const top = h('div', { class: 'card-top' }, state, this.#button)
     fill(this.#element, top, eventTable(this.#rows), this.#nothing)
     await this.#connect(INITIAL_EVENTS, this.#following.signal)
+    afterRemovals('these events', (signal) => this.#readAgain(signal), this.#signal, this.#revision)
     return this.#element
   }
 
   /**
-   * Shows the newest events, and follows from there: after a long pause, that is cheaper than catching up.
+   * Shows the newest events, and follows from there. It never resumes: after a long pause, this is cheaper than catching
+   * up, and after a lost connection the server may have another log.
    * @param {number} count
    * @param {AbortSignal} signal
    */
@@ -83,23 +88,54 @@ class Tail {
     const newest = changed(this.#filters, { backwards: 'true' })
     const { events } = await getEvents(newest, count, signal)
     if (signal.aborted) return
-    fill(this.#rows, events.map(eventRow))
+    fill(
+      this.#rows,
+      events.map((event) => this.#rowOf(event)),
+    )
     this.#nothing.hidden = events.length > 0
     const last = Math.max(head, events[0]?.position ?? -1)
     this.#showStatus('Connecting…', 'plain')
-    follow(
-      {
-        filters: this.#filters,
-        after: last < 0 ? undefined : String(last),
-        onEvent: (line) => this.#take(line),
-        onConnection: (isConnected) =>
-          isConnected
-            ? this.#showStatus('Following', 'good')
-            : this.#showStatus('Reconnecting…', 'warning'),
-        onRefusal: (error) => this.#fail(error),
-      },
-      signal,
+    const source = new EventSource(
+      `events?${changed(this.#filters, { after: last < 0 ? undefined : last })}`,
     )
+    signal.addEventListener('abort', () => source.close())
+    source.onopen = () => this.#showStatus('Following', 'good')
+    source.onmessage = ({ data }) => this.#take(data)
+    source.addEventListener('problem', ({ data }) => this.#recover(problemOf(data)))
+    // An EventSource does not say why it failed. The reads of the next attempt do.
+    source.onerror = () => this.#recover(undefined)
+  }
+
+  /** @param {import('../api.js').StoredEvent} event */
+  #rowOf(event) {
+    const row = eventRow(event)
+    this.#positions.set(row, event.position)
+    return row
+  }
+
+  /**
+   * Replaces the rows with what the store has at their positions now, also while the view is paused.
+   * @param {AbortSignal} signal
+   */
+  async #readAgain(signal) {
+    this.#draw()
+    const shown = [...this.#rows.children]
+    const [newest, oldest] = [shown.at(0), shown.at(-1)].map(
+      (row) => row && this.#positions.get(row),
+    )
+    if (newest === undefined || oldest === undefined) return
+    const range = {
+      backwards: 'true',
+      before: newest + 1,
+      after: oldest > 0 ? oldest - 1 : undefined,
+    }
+    const { events } = await getEvents(changed(this.#filters, range), KEPT, signal)
+    const rows = events.map((event) => this.#rowOf(event))
+    const textOf = (/** @type {Element[]} */ all) => all.map((row) => row.textContent).join('\n')
+    if (textOf(rows) === textOf(shown)) return
+    const newer = [...this.#rows.children].filter((row) => (this.#positions.get(row) ?? 0) > newest)
+    fill(this.#rows, [...newer, ...rows].slice(0, KEPT))
+    this.#nothing.hidden = this.#rows.hasChildNodes()
   }
 
   #stop() {
@@ -122,12 +158,19 @@ class Tail {
       return this.#showStatus('Paused', 'plain')
     this.#following = new AbortController()
     const { signal } = this.#following
-    this.#connect(KEPT, signal).catch((error) => {
-      if (signal.aborted) return
-      if (!isOutage(error)) return this.#fail(error)
-      this.#showStatus('Reconnecting…', 'warning')
-      setTimeout(() => signal.aborted || this.#adjust(), RECONNECT_MS)
-    })
+    this.#connect(KEPT, signal).catch((error) => signal.aborted || this.#recover(error))
+  }
+
+  /** @param {unknown} error Undefined if the reason is not known. */
+  #recover(error) {
+    if (needsToken(error)) void poll()
+    if (error !== undefined && !isOutage(error)) return this.#fail(error)
+    this.#draw()
+    this.#stop()
+    this.#showStatus('Reconnecting…', 'warning')
+    this.#following = new AbortController()
+    const { signal } = this.#following
+    setTimeout(() => signal.aborted || this.#adjust(), RECONNECT_MS)
   }
 
   /** @param {string} line */
@@ -145,7 +188,7 @@ class Tail {
     this.#drawing = 0
     if (this.#waiting.length === 0) return
     for (const line of this.#waiting) {
-      const row = eventRow(eventOf(line))
+      const row = this.#rowOf(eventOf(line))
       row.classList.add('new')
       this.#rows.prepend(row)
     }
@@ -167,6 +210,7 @@ class Tail {
   /** @param {unknown} error */
   #fail(error) {
     this.#pause(true)
+    fill(this.#rows)
     this.#element.replaceWith(failure(error))
   }
 }

@@ -5,6 +5,7 @@ import { getNames, NAME_OF } from '../api.js'
 import { h } from '../dom.js'
 import { VERBATIM } from '../filter-form.js'
 import { number } from '../format.js'
+import { current } from '../fresh.js'
 import { heading, meter, nameLink, nothing, positionLink, step, table } from '../parts.js'
 
 /** @typedef {keyof typeof NAME_OF} Kind */
@@ -54,7 +55,13 @@ export function names(kind) {
         h('button', { id: 'find' }, 'Find'),
       ),
     )
-    const body = read(kind, prefix, query.get('after') ?? undefined, signal)
+    const after = query.get('after') ?? undefined
+    const body = current(
+      `the ${kind}`,
+      (signal) => getNames(kind, changed(undefined, { prefix, after, limit: PAGE + 1 }), signal),
+      (found) => pageOf(kind, prefix, after, found),
+      signal,
+    )
     return { title, top: [heading(title, note), tools], body }
   }
 }
@@ -63,10 +70,9 @@ export function names(kind) {
  * @param {Kind} kind
  * @param {string | undefined} prefix
  * @param {string | undefined} after
- * @param {AbortSignal} signal
+ * @param {import('../api.js').Name[]} found
  */
-async function read(kind, prefix, after, signal) {
-  const found = await getNames(kind, changed(undefined, { prefix, after, limit: PAGE + 1 }), signal)
+function pageOf(kind, prefix, after, found) {
   const page = found.slice(0, PAGE)
   const most = Math.max(...page.map(({ events }) => events))
   const rows = page.map(({ name, events, position }) =>

@@ -5,9 +5,10 @@ import { getEvents, getNames, NAME_OF } from '../api.js'
 import { h, showing } from '../dom.js'
 import { eventRow, eventTable } from '../event-list.js'
 import { about, counted, number, size } from '../format.js'
+import { keepFresh } from '../fresh.js'
 import { badge, card, heading, meter, nameLink, nothing } from '../parts.js'
 import { plot } from '../plot.js'
-import { keepFresh, onBeat, pulse, readStats } from '../pulse.js'
+import { onBeat, pulse, readStats } from '../pulse.js'
 import { session } from '../session.js'
 import { backupsCard } from './backups.js'
 import { clusterCard } from './cluster.js'
@@ -54,10 +55,10 @@ async function read(identity, signal) {
   if (stats.head < 0) {
     const place = h('div', { class: 'stack' }, emptyStore(stats))
     let isFilled = false
-    keepFresh(async () => {
-      if (isFilled || (pulse.stats?.head ?? -1) < 0) return
-      place.replaceChildren(await filled(await readStats(signal), signal))
+    onBeat(async () => {
+      if (isFilled || pulse.stats === undefined || pulse.stats.head < 0) return
       isFilled = true
+      place.replaceChildren(await filled(pulse.stats, signal))
     }, signal)
     return [problems, cluster, backups, place]
   }
@@ -104,43 +105,59 @@ async function filled(stats, signal) {
   const showNewest = showing(rows, (/** @type {import('../api.js').StoredEvent[]} */ events) =>
     events.map(eventRow),
   )
-  let [newestOf, ranksOf, ranksAt] = ['', '', 0]
-
-  async function refresh() {
-    const { head, events } = pulse.stats ?? stats
-    const state = `${head} ${events}`
-    await Promise.all([
+  const newestFirst = new URLSearchParams({ backwards: 'true' })
+  const first = new URLSearchParams({ limit: String(NAMES_READ) })
+  await Promise.all([
+    keepCurrent(
+      'the newest events',
+      async (signal) => showNewest((await getEvents(newestFirst, NEWEST, signal)).events),
       // Keep the rows while the user navigates them by keyboard.
-      state !== newestOf && !rows.matches(':focus-within') && readNewest(state),
-      state !== ranksOf && Date.now() > ranksAt + NAMES_EVERY_MS && readRanks(state),
-    ])
-  }
-  /** @param {string} state */
-  async function readNewest(state) {
-    showNewest((await getEvents(new URLSearchParams({ backwards: 'true' }), NEWEST, signal)).events)
-    newestOf = state
-  }
-  /** @param {string} state */
-  async function readRanks(state) {
-    const query = new URLSearchParams({ limit: String(NAMES_READ) })
-    showRanks(
-      await Promise.all([
-        getNames('facts', query, signal),
-        getNames('scopes', query, signal),
-        ownTags(query, signal),
-      ]),
-    )
-    ;[ranksOf, ranksAt] = [state, Date.now()]
-  }
-
-  await refresh()
-  keepFresh(refresh, signal)
+      () => rows.matches(':focus-within'),
+      signal,
+    ),
+    keepCurrent(
+      'the most frequent names',
+      async (signal) =>
+        showRanks(
+          await Promise.all([
+            getNames('facts', first, signal),
+            getNames('scopes', first, signal),
+            ownTags(first, signal),
+          ]),
+        ),
+      (ageMs) => ageMs < NAMES_EVERY_MS,
+      signal,
+    ),
+  ])
   const newest = card(
     'Newest events',
     h('a', { href: to('events') }, 'All events'),
     eventTable(rows),
   )
   return h('div', { class: 'stack' }, figures(stats, signal), newest, ranks)
+}
+
+/**
+ * Reads a part now, and again when the log has changed. A part that fails does not hide the others, which may say why.
+ * @param {string} subject
+ * @param {import('../fresh.js').Read} read
+ * @param {(ageMs: number) => boolean} mayWait Whether new events can wait. A removal never does.
+ * @param {AbortSignal} signal
+ */
+function keepCurrent(subject, read, mayWait, signal) {
+  /** @type {{ revision: string, head: number | undefined, time: number } | undefined} */
+  let shown
+  /** @param {AbortSignal} signal */
+  async function readIfChanged(signal) {
+    const present = { revision: pulse.revision, head: pulse.stats?.head, time: Date.now() }
+    const isCurrent =
+      shown?.revision === present.revision &&
+      (shown.head === present.head || mayWait(present.time - shown.time))
+    if (isCurrent) return
+    await read(signal)
+    shown = present
+  }
+  return keepFresh(subject, readIfChanged, signal)()
 }
 
 /**

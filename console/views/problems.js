@@ -4,29 +4,47 @@ import { to } from '../address.js'
 import { getJson } from '../api.js'
 import { h, showing } from '../dom.js'
 import { visible } from '../format.js'
-import { keepFresh } from '../pulse.js'
+import { keepFresh } from '../fresh.js'
 
 /** @import { Problem } from '../../src/types/problems.js' */
 
-const OF_CONSUMERS = /^(CONSUMER_|PROJECTION_|DEAD_LETTERS)/
+/** @param {Problem} problem */
+export const isOfConsumer = ({ code }) => /^(CONSUMER|PROJECTION)_/.test(code)
+
+/**
+ * The server's messages are written for programs. Where the console has buttons for the remedy, it names those instead.
+ * @param {string} name
+ */
+const parkedAdvice = (name) =>
+  `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
 
 /** @param {Problem} problem */
-function notice({ code, message }) {
-  const isOfConsumer = OF_CONSUMERS.test(code)
-  const tone = code === 'UNKNOWN' ? '' : isOfConsumer ? 'warning' : 'bad'
-  const link = isOfConsumer && [' ', h('a', { href: to('consumers') }, 'Show the consumers')]
-  return h('p', { class: `notice ${tone}` }, visible(message), link)
+function notice(problem) {
+  const { code, message, name = '' } = problem
+  const isParked = code === 'DEAD_LETTERS'
+  const hasLink = isParked || isOfConsumer(problem)
+  const tone = code === 'UNKNOWN' ? '' : hasLink ? 'warning' : 'bad'
+  const link = hasLink && [' ', h('a', { href: to('consumers') }, 'Show the consumers')]
+  return h('p', { class: `notice ${tone}` }, visible(isParked ? parkedAdvice(name) : message), link)
 }
 
 /**
- * The list fills in later, because a part of the store that does not answer delays it for seconds.
+ * Passes on the list after each poll. No view waits for it, because a part of the store that does not answer delays it
+ * for seconds.
+ * @param {(problems: Problem[]) => void} show
  * @param {AbortSignal} signal
  */
+export function watchProblems(show, signal) {
+  const read = async (/** @type {AbortSignal} */ signal) => show(await getJson('problems', signal))
+  keepFresh('the store’s problems', read, signal)()
+}
+
+/** @param {AbortSignal} signal */
 export function problemList(signal) {
   const place = h('div', { class: 'stack' })
-  const show = showing(place, (/** @type {Problem[]} */ problems) => problems.map(notice))
-  const refresh = async () => show(await getJson('problems', signal))
-  refresh().catch(() => {})
-  keepFresh(refresh, signal)
+  watchProblems(
+    showing(place, (/** @type {Problem[]} */ problems) => problems.map(notice)),
+    signal,
+  )
   return place
 }

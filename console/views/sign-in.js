@@ -2,6 +2,7 @@
 // Signing in with a token or the server's link, and the button for signing out.
 import { go, here, showAgain, to } from '../address.js'
 import { fill, h, say } from '../dom.js'
+import { visible } from '../format.js'
 import { messageOf } from '../parts.js'
 import { readSession, session, signIn, signOut } from '../session.js'
 
@@ -33,7 +34,11 @@ export function signInView(query) {
     autofocus: true,
     'aria-describedby': 'refusal',
   })
-  const refusal = h('p', { id: 'refusal', class: 'error', role: 'alert' }, linkRefusal)
+  const refusal = h(
+    'p',
+    { id: 'refusal', class: 'error', role: 'alert' },
+    linkRefusal || visible(session.reason ?? ''),
+  )
   linkRefusal = ''
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault()
