@@ -264,8 +264,15 @@ describe('a rule behind a snapshot from 0.4.0', () => {
     expect([await left(), await loaded(build), await holdMessages(store)]).toEqual([1, 6, []])
   })
 
-  test('goes on if the fold had a revision, or the snapshot cannot be rebuilt', async () => {
+  test('goes on if the fold had a revision', async () => {
     await saveOld(6, 2)
+    await store.retention.set(BEHIND)
+    expect(await left()).toBe(1)
+  })
+
+  test('goes on if the snapshot cannot be rebuilt', async () => {
+    await loaded(build)
+    await reopen()
     await store.retention.set(BEHIND)
     expect(await left()).toBe(1)
     await store.append(eventsOf('a', 2))
