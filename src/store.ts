@@ -14,6 +14,7 @@ import { DECRYPTS } from './base/warnings.js'
 import { removeNode } from './cluster/removal.js'
 import { consume } from './features/consumers/consume.js'
 import { consumersOf } from './features/consumers/consumers.js'
+import { forgetConversions } from './features/conversions/recording.js'
 import { compactStore } from './features/deletion/compact.js'
 import { deleteEvents, redactEvents, undeleteEvents } from './features/deletion/delete.js'
 import { deletionReading } from './features/deletion/deletions.js'
@@ -63,6 +64,7 @@ import { checkDate, queryWindow, readWindow } from './log/read/window.js'
 import { readStats } from './log/stats.js'
 import { subscribe } from './log/subscribe/subscription.js'
 import { uploadStore } from './log/upload.js'
+import { admitted } from './open/admitting.js'
 import { restore } from './open/bucket/restore.js'
 import { connectOptions } from './open/connect-options.js'
 import { connectTo } from './open/connected.js'
@@ -72,7 +74,6 @@ import { memoryOptions, repairOptions, storeOptions } from './open/options.js'
 import { openPath } from './open/path.js'
 import { openWithKeys, protect } from './open/protect.js'
 import { repair } from './open/repair.js'
-import { withSchemas } from './open/schemas.js'
 import { serve } from './open/serve.js'
 import { serveOptions } from './open/serve-options.js'
 import type {
@@ -350,7 +351,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       (checked) => openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
     )
-    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
+    return new Store<Events>(INTERNAL, await admitted(opening, options))
   }
 
   /**
@@ -408,7 +409,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       connectTo,
     )
-    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
+    return new Store<Events>(INTERNAL, await admitted(opening, options))
   }
 
   /**
@@ -453,7 +454,7 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
       Store.#findContext,
       (checked) => openWithKeys(undefined, checked, openMemory),
     )
-    return new Store<Events>(INTERNAL, await withSchemas(opening, options))
+    return new Store<Events>(INTERNAL, await admitted(opening, options))
   }
 
   /**
@@ -1656,6 +1657,23 @@ export class Store<Events extends EventType = AnyEvents> implements AsyncDisposa
    */
   async forgetSchemas(): Promise<void> {
     await forgetSchemas(Store.#contextOf(this, 'forgetSchemas'))
+  }
+
+  /**
+   * Removes the store's record of the options `formerly` and `upcast`, which servers, commands and programs without
+   * those options follow. Each program that still has them records them again at its next start. It needs the
+   * permission `admin`.
+   *
+   * @example
+   * ```ts
+   * import { Store } from 'tetralog'
+   *
+   * await using store = await Store.open('data')
+   * await store.forgetConversions()
+   * ```
+   */
+  async forgetConversions(): Promise<void> {
+    await forgetConversions(Store.#contextOf(this, 'forgetConversions'))
   }
 
   /**

@@ -2,7 +2,7 @@
 import { existsSync, linkSync, statfsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import type { Store } from '../../index.js'
+import { Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { run } from '../helpers/child.js'
 import { tetralog } from '../helpers/command.js'
@@ -117,6 +117,27 @@ describe.runIf(canMount)('on a full disk', () => {
     await store.retention.delete('old')
     await store.compact()
     await expectRecovered(store, batches)
+  })
+
+  test('a program with a new rename starts, and its server follows it', {
+    tags: 'slow',
+  }, async () => {
+    const disk = await smallDisk(16)
+    const path = join(disk, 'data')
+    const first = await openStore(path)
+    await first.append({ entity: 'user:1', fact: 'registered', payload: { mail: 'x' } })
+    await appendUntilFull(first)
+    await first.close()
+    fillDisk(disk)
+    const store = await openStore(path, { formerly: { registered: { email: 'mail' } } })
+    const { url } = await store.serve({ port: 0, anonymous: true })
+    const response = await fetch(`${url}/events/count?payload={"email":"x"}`)
+    expect(await response.json()).toMatchObject({ count: 1 })
+    await store.delete(OLD)
+    await store.compact()
+    await using client = await Store.connect(url)
+    const match = { payload: { email: 'x' } }
+    await vi.waitFor(async () => expect(await client.query(match).count()).toBe(1), 20_000)
   })
 
   test('a node makes room', { tags: 'slow' }, async () => {

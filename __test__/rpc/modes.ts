@@ -6,7 +6,9 @@ import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { served } from '../server/servers.js'
 import { connected } from './processes.js'
 
-export type Open = (options?: Pick<StoreOptions, 'schemas' | 'upcast'>) => Promise<Store>
+export type Open = (
+  options?: Pick<StoreOptions, 'schemas' | 'formerly' | 'upcast'>,
+) => Promise<Store>
 
 /** Each creates a store, and returns a function that opens it. A node hears of others' writes only if it asks. */
 export const MODES: Record<string, () => Promise<Open>> = {

@@ -120,7 +120,7 @@ const RPC_DENIED =
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer revealErrors readClock
   forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone purgeValues
-  setSchemaFacts noteCheckedSchemas
+  setSchemaFacts noteCheckedSchemas recordConversions forgetConversions
   releaseHold declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
     /\s+/,

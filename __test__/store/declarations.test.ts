@@ -291,9 +291,12 @@ describe('a renamed field', () => {
     const rule = { name: 'rule', match: [{ ...match, fact: [fact] }], maxCount: 1 }
     expect(await contextOf(newer, 'test').writer.call(RULE_DRY_RUN, rule as never)).toBe(1)
     expect(await (await open(LOOSE)).query(match).count()).toBe(2)
-    await expect((await open()).redact('order:a', { members: ['tel'] })).rejects.toThrow(
-      /list both names/,
-    )
+    const plain = await open()
+    const redact = () => plain.redact('order:a', { members: ['tel'], dryRun: true })
+    expect(await redact()).toMatchObject({ events: 2 })
+    // Now only the declaration has both names, as in a store of an earlier release.
+    await plain.forgetConversions()
+    await expect(redact()).rejects.toThrow(/list both names/)
   })
 
   test('stays unique while the two steps of a deployment each name the other', async () => {
@@ -403,6 +406,7 @@ test('a new field in except does not count as encrypted because upcast gives it 
   await (await open(STRICT)).append(order('a', { address: 'Lane 1' }))
   const apply = ({ payload }: { payload: object }) => ({ phone: null, ...payload })
   const store = await open(LOOSE, { upcast: { writes: ['phone'], apply } })
+  await store.forgetConversions()
   await store.close()
   expect(await (await open(LOOSE)).query({ fact, payload: { phone: '555' } }).count()).toBe(0)
 })

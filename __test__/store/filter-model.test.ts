@@ -1,4 +1,5 @@
-// For any events, renames and filter, the filter is refused, or selects what filtering by hand selects.
+// For any events, renames and filter, the filter is refused, or selects what filtering by hand selects. That also holds
+// in a program that knows the renames only from the store's record.
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, RecordedEvent, Store, StoreOptions } from '../../index.js'
@@ -63,6 +64,16 @@ function renamedByHand(payload: unknown, former: Record<string, string[]>): unkn
   return result
 }
 
+function aliasedByHand(payload: unknown, former: Record<string, string[]>): unknown {
+  if (Array.isArray(payload)) return payload.map((item) => aliasedByHand(item, former))
+  const [stored, aliases] = [payload as Fields, {} as Fields]
+  for (const names of Object.entries(former).map((one) => one.flat())) {
+    const first = names.find((one) => one in stored)
+    if (first !== undefined) for (const one of names) aliases[one] = stored[first]
+  }
+  return { ...aliases, ...stored }
+}
+
 function hasFields(stored: unknown, match: Fields): boolean {
   if (Array.isArray(stored)) return stored.some((item) => hasFields(item, match))
   if (!isObject(stored)) return false
@@ -109,62 +120,65 @@ const WAYS: Record<string, (store: Store, match: Filter, count: number) => Promi
   },
 }
 
-test('a filter is refused, or selects what the program reads', async () => {
-  let matching = 0
-  const property = fc.asyncProperty(
-    fc.array(event, { minLength: 8, maxLength: 16 }),
-    fc.record({ f: renames, g: renames }),
-    fc.array(filter, { minLength: 6, maxLength: 6 }),
-    fc.boolean(),
-    async (events, formerly, filters, hasIndex) => {
-      const upcast: StoreOptions['upcast'] = {
-        writes: { g: ['w'] },
-        apply: ({ fact, payload }) =>
-          fact === 'g' && !Array.isArray(payload) ? { w: 1, ...Object(payload) } : undefined,
-      }
-      await using store = await openStore(temporaryFolder(), {
-        durability: 'none',
-        formerly,
-        upcast,
-      })
-      await store.append([...events, END])
-      if (hasIndex) await store.indexes.create({ name: 'a', on: 'payload.a' })
-      expect((await store.all().toArray()).slice(0, -1).map(({ payload }) => payload)).toEqual(
-        events.map(({ fact, payload }) => {
-          const read = renamedByHand(payload, formerly[fact as 'f' | 'g'])
-          return upcast.apply({ fact, payload: read } as RecordedEvent) ?? read
-        }),
-      )
-      for (const given of filters) {
-        const match = given as Filter
-        const visible = await store.all().toArray()
-        const byHand = positions(visible.filter((one) => isMatch(one, given)))
-        const codeOf = (call: () => Promise<unknown>) =>
-          (async () => call())().then(
-            () => undefined,
-            ({ code }) => code,
-          )
-        const condition = (after: number) =>
-          codeOf(() => store.append([], { unless: { match, after } }))
-        if ((await condition(-1)) === 'ERR_INVALID_ARGUMENT') {
-          for (const way of Object.values(WAYS))
-            expect(await codeOf(() => way(store, match, 0))).toBe('ERR_INVALID_ARGUMENT')
-          continue
+test.each([true, false])(
+  'a filter is refused, or selects what a program reads (own options: %s)',
+  async (isOwn) => {
+    let matching = 0
+    const property = fc.asyncProperty(
+      fc.array(event, { minLength: 8, maxLength: 16 }),
+      fc.record({ f: renames, g: renames }),
+      fc.array(filter, { minLength: 6, maxLength: 6 }),
+      fc.boolean(),
+      async (events, formerly, filters, hasIndex) => {
+        const upcast: StoreOptions['upcast'] = {
+          writes: { g: ['w'] },
+          apply: ({ fact, payload }) =>
+            fact === 'g' && !Array.isArray(payload) ? { w: 1, ...Object(payload) } : undefined,
         }
-        const newest = byHand.at(-1) ?? -1
-        expect(await condition(newest)).toBeUndefined()
-        if (newest >= 0) expect(await condition(newest - 1)).toBe('ERR_CONDITION_FAILED')
-        for (const [name, way] of Object.entries(WAYS)) {
-          const found = await way(store, match, events.length)
-          expect(
-            found.filter((one) => positions(visible).includes(one)),
-            name,
-          ).toEqual(byHand)
+        const [path, durability] = [temporaryFolder(), 'none'] as const
+        const first = await openStore(path, { durability, formerly, upcast })
+        if (!isOwn) await first.close()
+        await using store = isOwn ? first : await openStore(path, { durability })
+        await store.append([...events, END])
+        if (hasIndex) await store.indexes.create({ name: 'a', on: 'payload.a' })
+        expect((await store.all().toArray()).slice(0, -1).map(({ payload }) => payload)).toEqual(
+          events.map(({ fact, payload }) => {
+            if (!isOwn) return aliasedByHand(payload, formerly[fact as 'f' | 'g'])
+            const read = renamedByHand(payload, formerly[fact as 'f' | 'g'])
+            return upcast.apply({ fact, payload: read } as RecordedEvent) ?? read
+          }),
+        )
+        for (const given of filters) {
+          const match = given as Filter
+          const visible = await store.all().toArray()
+          const byHand = positions(visible.filter((one) => isMatch(one, given)))
+          const codeOf = (call: () => Promise<unknown>) =>
+            (async () => call())().then(
+              () => undefined,
+              ({ code }) => code,
+            )
+          const condition = (after: number) =>
+            codeOf(() => store.append([], { unless: { match, after } }))
+          if ((await condition(-1)) === 'ERR_INVALID_ARGUMENT') {
+            for (const way of Object.values(WAYS))
+              expect(await codeOf(() => way(store, match, 0))).toBe('ERR_INVALID_ARGUMENT')
+            continue
+          }
+          const newest = byHand.at(-1) ?? -1
+          expect(await condition(newest)).toBeUndefined()
+          if (newest >= 0) expect(await condition(newest - 1)).toBe('ERR_CONDITION_FAILED')
+          for (const [name, way] of Object.entries(WAYS)) {
+            const found = await way(store, match, events.length)
+            expect(
+              found.filter((one) => positions(visible).includes(one)),
+              name,
+            ).toEqual(byHand)
+          }
+          matching += Number(byHand.length > 0)
         }
-        matching += Number(byHand.length > 0)
-      }
-    },
-  )
-  await fc.assert(property, cases(80))
-  expect(matching).toBeGreaterThan(20)
-})
+      },
+    )
+    await fc.assert(property, cases(80))
+    expect(matching).toBeGreaterThan(20)
+  },
+)

@@ -118,6 +118,12 @@ test.each<[unknown, string]>([
   )
 })
 
+test('a rename without its fact is told where the fact goes', async () => {
+  await expect(Store.memory({ formerly: { email: 'mail' } as never })).rejects.toThrow(
+    "formerly: { registered: { email: 'mail' } }",
+  )
+})
+
 test('a declaration of personal data has no formerly of its own', async () => {
   await using vault = await Store.memory()
   const personal = { f: { subject: 'entity', except: ['a'], formerly: { a: 'b' } } } as never

@@ -224,8 +224,11 @@ test('an event without a valid time is parked, with a message that names the pat
 
 test('the due time is read as it is stored, and the handler gets the event decrypted and upcast', async () => {
   const encryption = { keys: generateKey(), vault: await Store.memory() }
-  const apply = ({ payload }: RecordedEvent) => ({ ...(payload as object), at: Date.now() + DAY })
-  const store = await openStore(temporaryFolder(), { encryption, upcast: { writes: 'all', apply } })
+  const apply = ({ payload }: RecordedEvent) => ({ ...(payload as object), plan: 'free' })
+  const store = await openStore(temporaryFolder(), {
+    encryption,
+    upcast: { writes: ['plan'], apply },
+  })
   const event = { ...timer('a', PAST), payload: { at: PAST, name: 'Ada' } }
   await store.append({ ...event, encrypt: { subject: 'ada', except: ['at'] } })
   await store.append({ ...event, encrypt: { subject: 'ada' } })
@@ -237,7 +240,7 @@ test('the due time is read as it is stored, and the handler gets the event decry
       ...options,
     })
   ).upTo()
-  expect(payloads).toEqual([{ at: expect.closeTo(Date.now() + DAY, -6), name: 'Ada' }])
+  expect(payloads).toEqual([{ at: PAST, name: 'Ada', plan: 'free' }])
   expect(await store.consumers.parked('c').toArray()).toMatchObject([
     { position: 1, error: expect.stringMatching(/payload\.at is missing or encrypted.*except/) },
   ])

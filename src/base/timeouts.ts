@@ -28,12 +28,12 @@ export const TIMEOUTS = {
   projectionCatchUp: 30_000,
   /** How long the first use of a fold waits for its record. A load must answer even if the writer does not. */
   needRecord: 1000,
-  /** How long an opening waits for its record of schemas, which it then writes in the background. */
-  schemaRecord: 5000,
   /** How long an opening reads events to check changed schemas. They may be in a bucket, or need a vault. */
   sampledEvents: 5000,
   /** How long a closing store stays readable for pending appends that may have to be compared with stored events. */
   reviewsAtClose: 10_000,
+  /** How long an opening waits for its record of schemas or renames, which it then writes in the background. */
+  startRecord: 5000,
   /** How long a call with `durability: 'bucket'` waits for its upload. */
   confirmation: 30_000,
   /** How long `problems()` waits for the writer. The consumers and the vault get twice as long. */

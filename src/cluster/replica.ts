@@ -3,6 +3,7 @@
 import { fromNative, hasCode } from '../base/errors.js'
 import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
+import { mayRecordConversions } from '../log/personal/read/declaration-history.js'
 import type { StateKind } from '../log/writer.js'
 import type { NativeNode } from '../native/binding.js'
 import type { Journal, JournalItem } from '../types/index.js'
@@ -171,6 +172,9 @@ export class Replica {
         }
         if (step.chain.parts.length > 0) this.partAt = now()
         steps.push(step)
+        // Running readers must learn of a rename before they see the events that follow it.
+        if (step.change && mayRecordConversions(step.change.bytes))
+          await this.#apply(steps.splice(0))
       }
     } finally {
       await this.#apply(steps)

@@ -11,7 +11,7 @@ import { ConsumerOwners } from '../features/consumers/ownership/owners.js'
 import { PullConsumerRegistry } from '../features/consumers/pull/pull-consumers.js'
 import { RetentionRules } from '../features/deletion/retention.js'
 import { copyRecorderOf } from '../features/encryption/copy-recorder.js'
-import { DeclarationRecord } from '../features/encryption/declaration-record.js'
+import { DeclarationRecord, watchDeclaration } from '../features/encryption/declaration-record.js'
 import { ProjectionRegistry } from '../features/folds/projection-registry.js'
 import { resumeIndexes } from '../features/indexes/managing.js'
 import { startChecks } from '../features/problems/checks.js'
@@ -155,9 +155,9 @@ export function newContext(
   queue.reviewWith(new Repeats(session, queue.schemas))
   // One tenant must not be able to stop the filters of all others.
   if (!isLimited) queue.copyRecorder = copyRecorderOf({ session, queue, writer })
-  session.declarations = queue.declarations
+  session.follow(queue.declarations)
   session.requiredFields = queue.schemas?.requiredFields
-  queue.declarations.conversion = session.upcast
+  queue.session = session
   return {
     durability,
     needs,
@@ -225,7 +225,8 @@ export async function openOwn(
       await closeStore(context).catch(() => {})
       throw error
     })
-  if (path !== undefined && !readOnly) resumeIndexes(context)
+  if (readOnly) watchDeclaration(weakRef(context))
+  else if (path !== undefined) resumeIndexes(context)
   if (compressAfterBytes !== undefined) startCompressing(weakRef(session), compressAfterBytes)
   if (info.isNode) session.catchUp = () => context.writer.call(CATCH_UP, undefined)
   return context

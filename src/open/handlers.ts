@@ -12,6 +12,7 @@ import * as consumerCalls from '../features/consumers/calls.js'
 import { consumerInfos, revealErrors } from '../features/consumers/info.js'
 import * as consumers from '../features/consumers/managing.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
+import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from '../features/conversions/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere, unpurgedHere } from '../features/deletion/compact.js'
 import {
@@ -34,7 +35,13 @@ import * as foldCalls from '../features/folds/calls.js'
 import { runProjection } from '../features/folds/run-projection.js'
 import { saveProjection, saveState } from '../features/folds/saving.js'
 import * as indexCalls from '../features/indexes/calls.js'
-import { awaitIndex, declareIndex, deleteIndex, listIndexes } from '../features/indexes/managing.js'
+import {
+  awaitIndex,
+  declareIndex,
+  deleteIndex,
+  listIndexes,
+  updateIndexes,
+} from '../features/indexes/managing.js'
 import { checkDamage, unknown, writerReport } from '../features/problems/of-writer.js'
 import * as schemaCalls from '../features/schemas/calls.js'
 import { noteCheckedSchemas, setSchemaFacts } from '../features/schemas/records.js'
@@ -191,6 +198,14 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
 
   handleOnce(schemaCalls.SET_SCHEMA_FACTS, setSchemaFacts),
   handle(schemaCalls.NOTE_CHECKED_SCHEMAS, noteCheckedSchemas),
+
+  handle(RECORD_CONVERSIONS, async (context, record) => {
+    await context.declaration.recordConversions(record)
+    await updateIndexes(context)
+  }),
+  handleOnce(FORGET_CONVERSIONS, ({ declaration }, _, effect) =>
+    declaration.forgetConversions(effect),
+  ),
 
   handleOnce(SET_VALUES, setValues),
   handleOnce(DELETE_SNAPSHOTS, deleteSnapshots),

@@ -10,6 +10,7 @@ import { type ProxiedSettings, proxyJournal } from '../cluster/journal-proxy.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
 import type { StoreContext, WriterContext } from '../log/context.js'
 import type { Declarations } from '../log/personal/read/declarations.js'
+import type { ConversionRecord } from '../log/read/conversion-record.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../rpc/channel.js'
 import { RpcConnection } from '../rpc/connection.js'
 import type { Serving } from '../types/serving.js'
@@ -29,6 +30,8 @@ export type ServerThreadData = {
   readonly tokenDirectory: string | undefined
   /** The facts that the program itself declares as personal. */
   readonly personal: Declarations | undefined
+  /** The program's own renames and upcast. */
+  readonly conversions: ConversionRecord
 } & (
   | {
       readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
@@ -147,6 +150,7 @@ function startServer(
   const tokenDirectory = tokenDirectoryOf(context, given)
   const personal =
     context.queue.declarations.own.size > 0 ? context.queue.declarations.own : undefined
+  const conversions = session.conversions.given
   const served: ServerThreadData =
     shared === undefined
       ? {
@@ -154,13 +158,22 @@ function startServer(
           logLevel,
           tokenDirectory,
           personal,
+          conversions,
           key: session.addon.key(),
           path,
           integrity,
           port,
           maxPayloadBytes: context.queue.maxPayloadBytes,
         }
-      : { settings, logLevel, tokenDirectory, personal, shared: options as typeof shared, node }
+      : {
+          settings,
+          logLevel,
+          tokenDirectory,
+          personal,
+          conversions,
+          shared: options as typeof shared,
+          node,
+        }
   const worker = startThread(
     'server',
     served,

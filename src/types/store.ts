@@ -13,7 +13,7 @@ export interface Upcast {
   /**
    * The top-level fields that `apply` adds, changes or removes: a list for each fact, one list for all facts, or `'all'`.
    *
-   * A filter sees only what is stored, so one on such a field is rejected. If `apply` writes a field that is not
+   * A filter sees only what is stored, so one on such a field is rejected, also in processes without this option. If `apply` writes a field that is not
    * listed, reading that payload throws `ERR_UPCAST`.
    */
   readonly writes:
@@ -36,6 +36,8 @@ export interface Upcast {
  *
  * Payloads are read with the current name. Filters, conditions, indexes, timers, redactions and the declarations of
  * personal data take that name too, and reach the events that were stored with a former one.
+ *
+ * The store records the names, so servers, commands and programs without this option reach those events too.
  */
 export interface Formerly {
   readonly [fact: string]: { readonly [field: string]: string | readonly string[] | undefined }

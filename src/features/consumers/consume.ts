@@ -22,7 +22,7 @@ import { refuseInvalidFilters } from '../../log/read/query.js'
 import { resolveStart } from '../../log/subscribe/follower.js'
 import { followedFilters } from '../../log/subscribe/options.js'
 import type { Consumer } from '../../types/index.js'
-import { withRenames } from './due.js'
+import { refuseWrittenDue } from './due.js'
 import { EventDelivery } from './handler/delivery.js'
 import { OwnedConsumer } from './handler/owned-consumer.js'
 import type { Handler } from './job.js'
@@ -42,7 +42,7 @@ export async function consume(
   rawOptions: unknown,
 ): Promise<Consumer> {
   const name = consumerName(rawName)
-  const named = context.session.onStored(followedFilters(match, 'filter'), 'filter')
+  const named = context.session.toKeep(followedFilters(match, 'filter'), 'filter')
   const filters =
     context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const newestDelivery = new NewestDelivery(context)
@@ -50,10 +50,9 @@ export async function consume(
   const traced = tracedHandler(context.path, name, noting)
   const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
   const given = consumerOptions(rawOptions)
-  const due = withRenames(given.due, filters, context.session.upcast?.renames)
+  refuseWrittenDue(given.due, filters, context.session.conversions)
   const options = {
     ...given,
-    due,
     durability: context.durability.resolveForDelivery(given.durability),
   }
   const { session, info, ownConsumers, shutdown } = context

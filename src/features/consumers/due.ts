@@ -5,13 +5,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { describe, isRecord } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { integer, readFields } from '../../base/validate/options.js'
-import { wellFormed } from '../../base/validate/text.js'
 import { NS_PER_MS, readTime } from '../../base/validate/time.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { checkStrings } from '../../log/read/filter.js'
+import type { KnownConversions } from '../../log/read/known-conversions.js'
 import { checkMemberPath, shownPath } from '../../log/read/member-path.js'
-import { admitsFact } from '../../log/read/patterns.js'
-import { formerNamesAt, type Renames } from '../../log/read/renames.js'
 import type { ConsumerInfo, RecordedEvent } from '../../types/index.js'
 
 export interface CheckedDue {
@@ -20,8 +17,6 @@ export interface CheckedDue {
   readonly afterMs: number
   /** Earlier paths of that field, in all facts. Absent if there are none, because this object is compared as JSON with stored ones. */
   readonly formerly?: readonly (readonly string[])[]
-  /** The former names of the path's first field, by fact. Absent if there are none. */
-  readonly renamed?: readonly (readonly [fact: string, names: readonly string[]])[]
 }
 
 const YEAR_MS = 365.25 * 86_400_000
@@ -69,38 +64,28 @@ export function checkDue(value: unknown): CheckedDue | undefined {
   return { ...due, formerly: paths }
 }
 
-/** Adds the former names of the field, in the facts that a consumer's filters admit. */
-export function withRenames(
+/** Refuses a time that an upcast writes, because timers read the stored one. */
+export function refuseWrittenDue(
   due: CheckedDue | undefined,
   filters: readonly CheckedFilter[],
-  renames: Renames | undefined,
-): CheckedDue | undefined {
-  if (due === undefined) return undefined
-  const admits = (fact: string) => filters.some((filter) => admitsFact(filter, fact))
-  const renamed = formerNamesAt(due.at, renames, admits)
-  return renamed.length === 0 ? due : { ...due, renamed }
+  conversions: KnownConversions,
+): void {
+  const [part, field] = due?.at ?? []
+  if (part !== 'payload' || field === undefined) return
+  const advice =
+    'a timer reads its time from the stored event: name a field that is stored as it is read'
+  conversions.refuseWritten(field, filters, 'options.due.at', advice)
 }
 
-/** Adds the former paths and names of a stored consumer with the same field, unless `due` has its own. */
+/** Adds the former paths of a stored consumer with the same field, unless `due` has its own. */
 export function withStoredNames(
   due: CheckedDue | undefined,
   stored: CheckedDue | undefined,
 ): CheckedDue | undefined {
   if (due === undefined || !isDeepStrictEqual(due.at, stored?.at)) return due
-  const { at, afterMs, formerly = stored?.formerly, renamed = stored?.renamed } = due
-  return { at, afterMs, ...(formerly && { formerly }), ...(renamed && { renamed }) }
+  const { at, afterMs, formerly = stored?.formerly } = due
+  return { at, afterMs, ...(formerly && { formerly }) }
 }
-
-/** Checks the former names that another process has sent. */
-export const checkRenamed = (renamed: CheckedDue['renamed']): Pick<CheckedDue, 'renamed'> =>
-  renamed === undefined
-    ? {}
-    : {
-        renamed: renamed.map(([fact, names]) => [
-          wellFormed(fact, 'due'),
-          checkStrings(names, 'due'),
-        ]),
-      }
 
 /** Converts the option back to the form in which `consumers.get()` reports it. */
 export const shownDue = ({
@@ -115,20 +100,25 @@ export const shownDue = ({
 
 /** Returns the path under which an event has its time, and the value there, which is undefined if it has none. */
 export function dueFieldOf(
-  { at, formerly = [], renamed }: CheckedDue,
+  { at, formerly = [] }: CheckedDue,
   event: RecordedEvent,
+  conversions: KnownConversions,
 ): { readonly at: readonly string[]; readonly value: unknown } {
   const value = valueAt(at, event)
   if (value !== undefined) return { at, value }
-  const names = renamed?.find(([fact]) => fact === event.fact)?.[1] ?? []
+  const names = at[0] === 'payload' ? conversions.namesOf(event.fact, at[1] as string).slice(1) : []
   const paths = [...names.map((name) => at.with(1, name)), ...formerly]
   const former = paths.find((path) => valueAt(path, event) !== undefined)
   return former ? { at: former, value: valueAt(former, event) } : { at, value }
 }
 
 /** Returns an event's due time in milliseconds since 1970, or a message that explains why it has none. */
-export function dueTimeOf(due: CheckedDue, event: RecordedEvent): number | string {
-  const { at, value } = dueFieldOf(due, event)
+export function dueTimeOf(
+  due: CheckedDue,
+  event: RecordedEvent,
+  conversions: KnownConversions,
+): number | string {
+  const { at, value } = dueFieldOf(due, event, conversions)
   const time = timeOf(value)
   if (typeof time === 'number') {
     if (at[0] === 'occurredAt' || isPlausible(time + due.afterMs, event)) return time + due.afterMs

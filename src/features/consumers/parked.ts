@@ -145,9 +145,10 @@ async function unscheduledAmong(
   const times = new Map<number, number | 'missing'>()
   for (const event of await readEvents(context.session, positions, false)) {
     if (event === undefined) continue
-    const time = dueTimeOf(due, event)
+    const time = dueTimeOf(due, event, context.session.conversions)
     if (typeof time === 'number') times.set(event.position, time)
-    else if (dueFieldOf(due, event).value === undefined) times.set(event.position, 'missing')
+    else if (dueFieldOf(due, event, context.session.conversions).value === undefined)
+      times.set(event.position, 'missing')
   }
   return times
 }

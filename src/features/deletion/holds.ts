@@ -113,7 +113,7 @@ export class Holds {
         const record = value && decodeConsumer(value)
         const given = record?.filters ?? EVERYTHING
         // A field may have been renamed since the consumer last ran.
-        const filters = this.#session.personal?.withOtherNames(given, 'filter') ?? given
+        const filters = this.#session.withOtherNames(given)
         if (record && awaitsFirstTimer(record))
           held.push(...(await this.#ofFirstTimers(step, name, record, filters)))
         const newest = await newestDue(step, filters, { after: -1 })

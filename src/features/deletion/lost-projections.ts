@@ -4,7 +4,6 @@
 import type { StoreContext } from '../../log/context.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { countMissed } from '../../log/read/missed.js'
-import { querySpec } from '../../log/read/spec.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../../log/state/saved-states.js'
 import type { Deleted } from '../../types/index.js'
 import type { FoldContext } from '../folds/context.js'
@@ -47,7 +46,7 @@ export async function withLostProjections(
 ): Promise<Deleted> {
   if (atRisk.length === 0) return deleted
   const eventsOf = ({ filters = EVERYTHING, version }: StateAtRisk): Uint8Array =>
-    new Uint8Array(querySpec(filters, { asOf: version }, undefined))
+    new Uint8Array(session.specOf(filters, { asOf: version }))
   const isLost = await (wouldChange?.(atRisk.map(eventsOf)) ??
     Promise.all(atRisk.map((head) => isOutdated(session, head, undefined))))
   const names = new Set(atRisk.filter((_, nth) => isLost[nth]).map(({ name }) => name))

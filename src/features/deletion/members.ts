@@ -4,11 +4,10 @@
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { mayWrite } from '../../log/read/conversion.js'
 import { payloadBeforeUpcast } from '../../log/read/event.js'
 import { checkStrings } from '../../log/read/filter.js'
+import type { KnownConversions } from '../../log/read/known-conversions.js'
 import { LogQuery } from '../../log/read/query.js'
-import { type Renames, renamed } from '../../log/read/renames.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 
@@ -53,18 +52,22 @@ function hasPath(value: unknown, path: string): boolean {
   )
 }
 
+/** Returns a path under each name that its field has in a fact. */
+const spellingsOf = (path: string, fact: string, conversions: KnownConversions): string[] =>
+  conversions
+    .namesOf(fact, firstName(path))
+    .map((name) => name + path.slice(firstName(path).length))
+
 /** Maps each other spelling of the paths to the facts in which it names the same field. */
-function otherSpellings(paths: readonly string[], renames: Renames): Map<string, Set<string>> {
+function otherSpellings(
+  paths: readonly string[],
+  conversions: KnownConversions,
+): Map<string, Set<string>> {
   const spellings = new Map<string, Set<string>>()
-  for (const path of paths) {
-    const first = firstName(path)
-    for (const [fact, fields] of renames) {
-      const names = [...fields].map((one) => one.flat()).find((all) => all.includes(first)) ?? []
-      for (const other of names.map((name) => name + path.slice(first.length)))
-        if (!paths.includes(other))
-          spellings.set(other, (spellings.get(other) ?? new Set<string>()).add(fact))
-    }
-  }
+  for (const fact of conversions.renamedFacts)
+    for (const other of paths.flatMap((path) => spellingsOf(path, fact, conversions)))
+      if (!paths.includes(other))
+        spellings.set(other, (spellings.get(other) ?? new Set<string>()).add(fact))
   return spellings
 }
 
@@ -76,11 +79,11 @@ export async function storedMembers(
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<string[]> {
   await refuseMistakenParts(session, filters, members, window)
-  if (session.upcast === undefined) return [...members]
-  const { renames, writes } = session.upcast
+  const { conversions } = session
+  const hasUpcast = conversions.own?.writes !== undefined
   const paths = members.flatMap((member) => inPayload(member) ?? [])
-  const spellings = otherSpellings(paths, renames)
-  const written = paths.filter((path) => writes !== undefined && mayWrite(writes, firstName(path)))
+  const spellings = otherSpellings(paths, conversions)
+  const written = paths.filter((path) => conversions.isWritten(firstName(path), () => true))
   if (spellings.size === 0 && written.length === 0) return [...members]
   const needed = new Set<string>()
   const inOtherFact = new Map<string, string>()
@@ -93,18 +96,22 @@ export async function storedMembers(
       if (facts.has(fact)) needed.add(path)
       else inOtherFact.set(path, fact)
     }
-    const given = renamed(stored, renames.get(fact) ?? new Map())
-    const isSupplied = (path: string) =>
-      !hasPath(given, path) &&
-      hasPath(
-        unlessUnreadable(() => event.payload),
-        path,
-      )
+    const isSupplied = (path: string): boolean => {
+      if (spellingsOf(path, fact, conversions).some((one) => hasPath(stored, one))) return false
+      if (hasUpcast)
+        return hasPath(
+          unlessUnreadable(() => event.payload),
+          path,
+        )
+      return !event.redacted && conversions.isWritten(firstName(path), (one) => one === fact)
+    }
     const supplied = written.find(isSupplied)
     if (supplied === undefined) continue
     throw invalidArgument(
       ARGUMENT,
-      `has ${describe(supplied)}, which the event at position ${position} gets only from upcast, so its data would stay: first redact the stored fields that event.json() shows, or match only newer events`,
+      hasUpcast
+        ? `has ${describe(supplied)}, which the event at position ${position} gets only from upcast, so its data would stay: first redact the stored fields that event.json() shows, or match only newer events`
+        : `has ${describe(supplied)}, which the event at position ${position} does not store, but may get from the upcast of a program, so its data could stay: redact in that program, or match only the events that store it`,
     )
   }
   const shared = [...needed].find((path) => inOtherFact.has(path))

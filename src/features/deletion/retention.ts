@@ -77,7 +77,7 @@ export function retentionOf(context: StoreContext): Retention {
   }
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
-    const stored = session.onStored(named.match, 'rule.match')
+    const stored = session.toKeep(named.match, 'rule.match')
     const match = session.personal?.forWriter(stored, 'rule.match', 'a retention rule', 'waits')
     const checked = { ...named, match: match ?? stored }
     // `map()` and `forEach()` pass an index as the second argument.
@@ -232,9 +232,7 @@ export class RetentionRules {
   }
 
   #search({ match, ageOf, legalDeadline: _, ...limits }: CheckedRule): Promise<NativeExpiry> {
-    // A field may have been renamed since the rule was set.
-    const filters = this.#session.personal?.withOtherNames(match, 'rule.match') ?? match
-    return this.#session.addon.expire(querySpec(filters, {}, undefined), {
+    return this.#session.addon.expire(this.#session.specOf(match), {
       ...limits,
       byClock: ageOf === 'clock',
     })
@@ -369,7 +367,7 @@ export class RetentionRules {
       const held = new Map<string, Hold>()
       const isDeadline = rule.legalDeadline === true
       const report = (hold: Hold): void => void (isDeadline || held.set(hold.name, hold))
-      const step: ExpiryStep = { expiry, isDeadline, report }
+      const step: ExpiryStep = { session: this.#session, expiry, isDeadline, report }
       for (;;) {
         if (isOutdated?.()) return
         const found = await expiry.search()

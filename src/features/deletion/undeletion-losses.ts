@@ -4,7 +4,6 @@
 import { readUuid } from '../../log/codec/uuid.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
-import { querySpec } from '../../log/read/spec.js'
 import { listSavedStates, STATES_OF_ENTITIES } from '../../log/state/saved-states.js'
 import type { Deleted, Deletion } from '../../types/index.js'
 import { newestHeldAlone } from '../snapshots/encrypted.js'
@@ -39,7 +38,7 @@ async function lossesOf(
   const { session, state } = context
   const [lostStates, lostReadModels] = [new Set<string>(), new Set<string>()]
   const mayChange = (filters: readonly CheckedFilter[], asOf: number): Promise<boolean> =>
-    session.addon.wouldRestore(id, querySpec(filters, { asOf }, undefined))
+    session.addon.wouldRestore(id, session.specOf(filters, { asOf }))
   for (const { name, filters = EVERYTHING, version } of projections)
     if (await mayChange(filters, version)) lostReadModels.add(name)
   await state.settled()

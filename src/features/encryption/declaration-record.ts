@@ -11,6 +11,7 @@ import {
 } from '../../base/errors.js'
 import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
+import { clearInterval, setInterval, type Weak } from '../../base/platform.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { WriterContext } from '../../log/context.js'
@@ -23,6 +24,7 @@ import {
   LOST_HISTORY,
 } from '../../log/personal/read/declaration-history.js'
 import { checkClearFacts, checkDeclarations } from '../../log/personal/read/declarations.js'
+import { checkRecord, NO_CONVERSIONS, withProgram } from '../../log/read/conversion-record.js'
 import { checkStrings } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { StateLog } from '../../log/state/state-log.js'
@@ -38,6 +40,7 @@ import { Undeletions } from './undeletions.js'
 /** Every client receives the history when it connects. */
 const MAX_BYTES = 1 << 20
 const RELOAD_MS = 100
+const WATCH_MS = 1000
 
 export interface DeclaringContext {
   readonly declaration: DeclarationRecord
@@ -52,6 +55,15 @@ export async function readDeclaration(state: StateLog): Promise<string> {
     if (!isStateLost(error) && !hasCode(error, 'ERR_CORRUPT')) throw error
   })
   return Buffer.from(bytes ?? []).toString()
+}
+
+/** No writer tells a read-only store that the history has changed. The timer keeps neither it nor the process alive. */
+export function watchDeclaration(weak: Weak<WriterContext & DeclaringContext>): void {
+  const timer = setInterval(() => {
+    const context = weak.deref()
+    if (context === undefined || context.session.closed) clearInterval(timer)
+    else context.declaration.reload().catch(() => {})
+  }, WATCH_MS).unref()
 }
 
 export class DeclarationRecord {
@@ -194,6 +206,21 @@ export class DeclarationRecord {
     await this.declare({ facts: {}, encrypted: [[fact, field]] })
   }
 
+  recordConversions(given: unknown): Promise<void> {
+    const own = checkRecord(given)
+    return this.#change(
+      (history) => history.withConversions(withProgram(history.conversions, own)),
+      (values, fencingTokens) => this.#context().state.commit(values, fencingTokens),
+    )
+  }
+
+  forgetConversions(effect: Effect): Promise<void> {
+    return this.#change(
+      (history) => history.withConversions(NO_CONVERSIONS),
+      (values, fencingTokens) => effect.commit(values, undefined, fencingTokens),
+    )
+  }
+
   async stopEncrypting(fact: string, effect: Effect): Promise<void> {
     const isKnown = ({ facts, undeclared }: DeclarationHistory) =>
       facts.includes(fact) || undeclared.has(fact)
@@ -240,7 +267,7 @@ export class DeclarationRecord {
           throw limitExceeded(ARGUMENT, 'bytes', MAX_BYTES, value.length)
         try {
           const present = text === '' ? undefined : Buffer.from(text)
-          await commit(present?.equals(value) ? [] : [{ ...own, value, dependsOn: -1 }], [
+          await commit(value.toString() === text ? [] : [{ ...own, value, dependsOn: -1 }], [
             { ...own, value: present },
           ])
           return await this.reload()

@@ -11,7 +11,7 @@ import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import { admitsFact, mayOverlap } from '../../log/read/patterns.js'
 import { streamReading } from '../../log/read/plain-readings.js'
-import { querySpec, streamSpec } from '../../log/read/spec.js'
+import { streamSpec } from '../../log/read/spec.js'
 import {
   isEncryptedKey,
   isUnreadable,
@@ -142,7 +142,7 @@ export class PlainStates {
       if (entity !== undefined && (await newestExpired(session, entity, -1, asOf, needs)) < 0)
         continue
       const mayHave = await session.native
-        .mayHaveExpired(querySpec(filters, { after, asOf }, undefined))
+        .mayHaveExpired(session.specOf(filters, { after, asOf }))
         .catch((error: unknown) => Promise.reject(fromNative(error)))
       if (mayHave && !(await this.#isCorrected(head, entity, asOf))) return true
     }

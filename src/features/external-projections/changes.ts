@@ -9,7 +9,6 @@ import { countMissed } from '../../log/read/missed.js'
 import { admitsFact } from '../../log/read/patterns.js'
 import { LogQuery } from '../../log/read/query.js'
 import { newestPosition, type Session } from '../../log/read/session.js'
-import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { decodeRecord } from '../../log/state/records.js'
 import type { TableChanges, TablesAt } from './calls.js'
@@ -23,13 +22,13 @@ type Filters = readonly CheckedFilter[]
 
 /** A deletion that was undone counts too, because the tables may have passed its events while they were hidden. */
 export const mayHaveChanged = (
-  { native }: Session,
+  session: Session,
   filters: Filters,
   window: Window,
   epoch: number,
 ): Promise<boolean> =>
-  native
-    .isChangedSince(querySpec(filters, window, undefined), epoch, undefined, true)
+  session.native
+    .isChangedSince(session.specOf(filters, window), epoch, undefined, true)
     .catch((error: unknown) => Promise.reject(fromNative(error)))
 
 /** The writer's side of `READ_CHANGES`. */

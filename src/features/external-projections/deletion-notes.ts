@@ -13,7 +13,6 @@ import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { countMissed, countPurged } from '../../log/read/missed.js'
 import { isExact } from '../../log/read/patterns.js'
 import { LogQuery } from '../../log/read/query.js'
-import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { encodeRecord } from '../../log/state/records.js'
 import type { StateLog } from '../../log/state/state-log.js'
@@ -111,7 +110,7 @@ export async function planRemoval(
   const notes = new Map<string, Omit<DeletionNote, 'match'>>()
   const partialTables: string[] = []
   const specOf = (filters: readonly CheckedFilter[], window: Window = {}): Uint8Array =>
-    new Uint8Array(querySpec(filters, window, undefined))
+    new Uint8Array(context.session.specOf(filters, window))
   const all = [...records].filter(([, { filters }]) => filters.length > 0)
   const isChanged = await removal.wouldChange(all.map(([, { filters }]) => specOf(filters)))
   const { windows, isComplete } = isChanged.includes(true)

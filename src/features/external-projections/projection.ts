@@ -53,7 +53,7 @@ export async function projectInto(
 ): Promise<SqlProjection> {
   const named = definitionOf(options)
   const { session, info, shutdown } = context
-  const stored = session.onStored(named.filters, 'options.match')
+  const stored = session.toKeep(named.filters, 'options.match')
   const filters = session.personal?.forWriter(
     stored,
     'options.match',

@@ -190,7 +190,7 @@ export class Replays {
     const { session } = this.#context
     const own = ofEntities(this.#definition.filters, entities)
     if (own.length === 0) return []
-    const filters = session.personal?.withOtherNames(own, 'options.match') ?? own
+    const filters = session.withOtherNames(own, 'options.match')
     const window = { asOf: this.#tables.position }
     const spec = (limit: number | undefined) => querySpec(filters, window, limit)
     const events = await new PlainReading(eventRequest(session, window, spec, filters)).toArray()

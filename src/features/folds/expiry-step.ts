@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { querySpec } from '../../log/read/spec.js'
+import type { Session } from '../../log/read/session.js'
 import type { NativeExpiry, NativeFound } from '../../native/binding.js'
 
 /** Something that has kept due events from expiring, as `problems()` lists it. */
@@ -16,6 +16,7 @@ export interface Hold {
 
 /** One step of a rule's run, in which it has found some events that are due. */
 export interface ExpiryStep {
+  readonly session: Session
   readonly expiry: NativeExpiry
   /** Set if the rule's age is a legal deadline, for which nothing is spared. */
   readonly isDeadline: boolean
@@ -28,18 +29,18 @@ export const holdName = (title: string, key: string): string =>
 
 /** Returns the newest event that is due to expire, and matches the filters. */
 export async function newestDue(
-  { expiry }: ExpiryStep,
+  { session, expiry }: ExpiryStep,
   filters: readonly CheckedFilter[],
   window: { readonly after: number } | { readonly asOf: number },
 ): Promise<NativeFound | undefined> {
-  return (await expiry.newest(querySpec(filters, window, undefined))) ?? undefined
+  return (await expiry.newest(session.specOf(filters, window))) ?? undefined
 }
 
 /** Keeps the matching events after a position from expiring in this run, unless the rule has a deadline. */
 export async function spare(
-  { expiry, isDeadline }: ExpiryStep,
+  { session, expiry, isDeadline }: ExpiryStep,
   filters: readonly CheckedFilter[],
   after: number,
 ): Promise<void> {
-  if (!isDeadline) await expiry.spare(querySpec(filters, { after }, undefined))
+  if (!isDeadline) await expiry.spare(session.specOf(filters, { after }))
 }

@@ -295,9 +295,7 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
   }
 
   specOf({ after }: InputRange, { asOf }: Bounds): Uint8Array {
-    // A field may have been renamed since a projection began.
-    const filters = this.context.session.personal?.withOtherNames(this.filters, 'over')
-    return querySpec(filters ?? this.filters, { after, asOf }, undefined)
+    return this.context.session.specOf(this.filters, { after, asOf })
   }
 
   endOf(_: InputRange, head: number): ReadOffset {
@@ -410,7 +408,7 @@ export function matchInputOf<E extends EventType>(
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
   const { personal } = context.session
-  const stored = context.session.onStored(input.filters, 'over')
+  const stored = context.session.toKeep(input.filters, 'over')
   const filters = personal?.blind(stored, 'over', 'waits') ?? stored
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {
     const problem =

@@ -8,7 +8,6 @@ import { perProcess } from '../../base/platform.js'
 import { sharedObjectsOf } from '../../base/shared-objects.js'
 import type { StoreContext } from '../../log/context.js'
 import { streamReading } from '../../log/read/plain-readings.js'
-import { querySpec } from '../../log/read/spec.js'
 import type { RecentState } from '../../log/recent-states.js'
 import { listSavedStates, type SavedState } from '../../log/state/saved-states.js'
 import type { EventType, Fold } from '../../types/index.js'
@@ -125,7 +124,7 @@ async function isComplete<E extends EventType>(
 ): Promise<boolean> {
   if (!session.native.hasExpired) return true
   if (entity !== undefined) return (await newestExpired(session, entity)) < 0
-  const mayHaveExpired = await session.native.mayHaveExpired(querySpec(filters, {}, undefined))
+  const mayHaveExpired = await session.native.mayHaveExpired(session.specOf(filters))
   return !mayHaveExpired && (await lossAmong(session, filters, {})) === undefined
 }
 

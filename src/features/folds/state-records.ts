@@ -5,7 +5,6 @@ import type { Time } from '../../base/loop/time.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
-import { querySpec } from '../../log/read/spec.js'
 import { withStoredPrefixes } from '../../log/read/written-filters.js'
 import { decodeRecord, encodeRecord } from '../../log/state/records.js'
 import {
@@ -352,7 +351,7 @@ export class StateRecords {
     // The state may be a projection's. A query with a clock range more likely comes from loads, and differs on each
     // call.
     if (filters.some(({ clock }) => clock !== undefined)) return { name, usedAt: savedAt }
-    const events = querySpec(filters, { asOf: version }, undefined)
+    const events = this.#session.specOf(filters, { asOf: version })
     const { native } = this.#session
     const hidden = { position: -1, entity: '', version: -1 }
     const mayHaveHidden = version >= 0 && (await native.mayHaveExpired(events))

@@ -5,8 +5,8 @@ import { wellFormed } from '../../base/validate/text.js'
 import { Packer } from '../../log/codec/packer.js'
 import { checkFacts } from '../../log/read/filter.js'
 import { writeStrings } from '../../log/read/filter-packer.js'
+import type { KnownConversions } from '../../log/read/known-conversions.js'
 import { checkMemberPath } from '../../log/read/member-path.js'
-import { formerNamesAt, type Renames } from '../../log/read/renames.js'
 import { CLOUD_EVENT_ID, CORRELATION_MEMBERS } from '../lineage/members.js'
 
 const NAME_MAX_BYTES = 256
@@ -22,8 +22,6 @@ export interface CheckedIndex {
   readonly name: string
   readonly on: readonly string[]
   readonly fact: readonly string[] | undefined
-  /** The former names of the path's first field, whose values are indexed too. */
-  readonly formerNames?: readonly string[]
 }
 
 export function indexName(value: unknown, argument: string): string {
@@ -42,9 +40,12 @@ export function checkIndex(value: unknown): CheckedIndex {
   }
 }
 
-export function withRenames(index: CheckedIndex, renames: Renames | undefined): CheckedIndex {
-  const renamed = formerNamesAt(index.on, renames, (fact) => index.fact?.includes(fact) ?? true)
-  return { ...index, formerNames: [...new Set(renamed.flatMap(([, names]) => names))].sort() }
+/** Returns the other names of the field with which an index's path begins. Their values are indexed too. */
+export function otherNamesOf({ on, fact }: CheckedIndex, conversions: KnownConversions): string[] {
+  const [part, field = ''] = on
+  if (part !== 'payload') return []
+  const facts = conversions.renamedFacts.filter((one) => fact?.includes(one) ?? true)
+  return [...new Set(facts.flatMap((one) => conversions.namesOf(one, field).slice(1)))].sort()
 }
 
 /** Sorts the facts, so that their order does not change the definition. */
@@ -55,7 +56,10 @@ function indexedFacts(value: unknown): readonly string[] {
   throw invalidArgument('index.fact', 'is empty: leave it out to index all events')
 }
 
-export function encodeIndex({ on, fact = [], formerNames = [] }: CheckedIndex): Uint8Array {
+export function encodeIndex(
+  { on, fact = [] }: CheckedIndex,
+  otherNames: readonly string[] = [],
+): Uint8Array {
   const [field, member = ''] = on
   // `lineage()` queries every spelling of the correlation id, and the ids of CloudEvents, so one index covers them all.
   const isCorrelation =
@@ -65,6 +69,6 @@ export function encodeIndex({ on, fact = [], formerNames = [] }: CheckedIndex): 
     : []
   const packer = new Packer()
   for (const texts of [on, fact, aliases]) writeStrings(packer, texts)
-  if (formerNames.length > 0) writeStrings(packer, formerNames)
+  if (otherNames.length > 0) writeStrings(packer, otherNames)
   return new Uint8Array(packer.written())
 }

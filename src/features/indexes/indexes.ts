@@ -11,12 +11,12 @@ import { withProgress } from '../../log/progress-call.js'
 import { Listing } from '../../log/read/listing.js'
 import type { Indexes, Progress } from '../../types/index.js'
 import { AWAIT_INDEX, DECLARE_INDEX, DELETE_INDEX, LIST_INDEXES } from './calls.js'
-import { checkIndex, indexName, withRenames } from './definition.js'
+import { checkIndex, indexName } from './definition.js'
 
 export function indexesOf({ session, writer, order }: StoreContext): Indexes {
   return {
     async create(index, options) {
-      const checked = withRenames(checkIndex(index), session.upcast?.renames)
+      const checked = checkIndex(index)
       const given = readFields(options ?? {}, 'options', ['signal', 'onProgress'])
       const signal = optionalSignal(given.signal)
       const onProgress = progressListener<Progress>(given.onProgress)

@@ -6,12 +6,11 @@ import { longWait, Task } from '../../base/loop/task.js'
 import { parseJson, pause, wait, weakRef } from '../../base/platform.js'
 import type { WriterContext } from '../../log/context.js'
 import { reportProgress } from '../../log/progress-call.js'
-import { checkStrings } from '../../log/read/filter.js'
 import { shownPath } from '../../log/read/member-path.js'
 import type { Session } from '../../log/read/session.js'
 import type { Call, Effect } from '../../log/writer.js'
 import type { IndexInfo, Progress } from '../../types/index.js'
-import { type CheckedIndex, checkIndex, encodeIndex } from './definition.js'
+import { type CheckedIndex, checkIndex, encodeIndex, otherNamesOf } from './definition.js'
 
 const MAX_INDEXES = 32
 /** crates/core/src/state/indexes.rs reads the values with this prefix. */
@@ -33,12 +32,13 @@ const statusOf = async ({ addon }: Session): Promise<IndexStatus[]> =>
 
 export async function declareIndex(
   context: WriterContext,
-  { formerNames = [], ...given }: CheckedIndex,
+  given: CheckedIndex,
   effect: Effect,
 ): Promise<void> {
-  const index = { ...checkIndex(given), formerNames: checkStrings(formerNames, 'index') }
-  const [name, value] = [PREFIX + index.name, encodeIndex(index)]
+  const index = checkIndex(given)
+  const name = PREFIX + index.name
   await context.indexLock.run(async () => {
+    const value = encodeIndex(index, otherNamesOf(index, context.session.conversions))
     const present = await context.state.get('node', name)
     if (present !== undefined && Buffer.compare(present, value) === 0) return
     const count = (await statusOf(context.session)).length + 1
@@ -109,7 +109,7 @@ export function resumeIndexes(context: WriterContext): void {
   const task = new Task({ backoff: [RESUME_MS, 60 * RESUME_MS], waiting, listedIn })
   const resume = async () => {
     const alive = weak.deref()
-    return alive?.indexLock.run(() => updateDefinitions(alive))
+    return alive && updateIndexes(alive)
   }
   pause(RESUME_MS)
     .then(() => task.retry(resume))
@@ -121,14 +121,20 @@ export function resumeIndexes(context: WriterContext): void {
 }
 
 /**
- * Rewrites the definitions from earlier releases that have fewer spellings of the correlation id. `lineage()` can use
- * an index only if it has them all.
+ * Rewrites the definitions that lack a name of a renamed field, or are from an earlier release that had fewer spellings
+ * of the correlation id. A query can use an index only if it has them all.
  */
-async function updateDefinitions({ session, state }: WriterContext): Promise<void> {
-  for (const { name, on, facts } of await statusOf(session)) {
-    const value = encodeIndex({ name, on, fact: facts })
-    await state.change('node', PREFIX + name, (present) =>
-      present !== undefined && present.length < value.length ? value : present,
-    )
-  }
+export function updateIndexes({ session, state, indexLock }: WriterContext): Promise<void> {
+  return indexLock.run(async () => {
+    for (const { name, on, facts } of await statusOf(session)) {
+      const index = { name, on, fact: facts.length > 0 ? facts : undefined }
+      const otherNames = otherNamesOf(index, session.conversions)
+      const value = encodeIndex(index, otherNames)
+      const isOutdated = (present: Uint8Array) =>
+        otherNames.length > 0 ? Buffer.compare(present, value) !== 0 : present.length < value.length
+      await state.change('node', PREFIX + name, (present) =>
+        present !== undefined && isOutdated(present) ? value : present,
+      )
+    }
+  })
 }

@@ -2,11 +2,9 @@
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
-import { longWait, Task } from '../../base/loop/task.js'
-import { within } from '../../base/loop/time.js'
 import { clearInterval, setInterval, type Weak, weakRef } from '../../base/platform.js'
-import { TIMEOUTS } from '../../base/timeouts.js'
 import type { StoreContext } from '../../log/context.js'
+import { keepTrying } from '../../log/start-record.js'
 import { NOTE_CHECKED_SCHEMAS, SET_SCHEMA_FACTS } from './calls.js'
 import { fingerprintOf } from './fingerprint.js'
 import { readCheckedSchemas, readSchemaFacts } from './records.js'
@@ -14,6 +12,7 @@ import { checkSampledEvents } from './sampled-events.js'
 
 /** How often a process without schemas looks whether another one has recorded some. */
 const WATCH_MS = 1000
+const UNRECORDED = 'The store has not recorded that it has schemas, and will try again:'
 
 const writesFiles = ({ path, info }: StoreContext): boolean => path !== undefined && !info.readOnly
 
@@ -29,40 +28,19 @@ export async function admitProgram(store: StoreContext): Promise<void> {
   if (!isChecked) await checkSampledEvents(session, schemas.facts)
   await Promise.all([
     recordSchemaFacts(store),
-    isChecked || keepTrying(store, () => writer.call(NOTE_CHECKED_SCHEMAS, fingerprint)),
+    isChecked ||
+      keepTrying(store, UNRECORDED, () => writer.call(NOTE_CHECKED_SCHEMAS, fingerprint)),
   ])
 }
 
 /** Records that the facts of this process have schemas, if it writes the store's files. */
 export async function recordSchemaFacts(store: StoreContext): Promise<void> {
   if (!writesFiles(store)) return
-  await keepTrying(store, async () => {
+  await keepTrying(store, UNRECORDED, async () => {
     const recorded = await readSchemaFacts(store)
     const facts = [...new Set([...recorded, ...(store.queue.schemas?.facts ?? [])])]
     if (facts.length > recorded.length) await store.writer.call(SET_SCHEMA_FACTS, facts)
   })
-}
-
-/** Waits briefly for the first attempt, because a store must open even if its disk is full or its journal is down. */
-function keepTrying({ session }: StoreContext, write: () => Promise<void>): Promise<void> {
-  const task = new Task({
-    keeps: 'nothing',
-    backoff: [1000, 30_000],
-    waiting: longWait('The store has not recorded that it has schemas, and will try again:'),
-    listedIn: session.health.conditions,
-  })
-  const attempted = new Promise<void>((resolve) => {
-    void task.run(async () => {
-      try {
-        if (!session.closed) await write()
-      } finally {
-        resolve()
-      }
-      task.stop()
-      return Number.POSITIVE_INFINITY
-    }, 0)
-  })
-  return within(TIMEOUTS.schemaRecord, attempted, undefined)
 }
 
 /**

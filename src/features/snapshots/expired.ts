@@ -5,7 +5,6 @@ import type { StoreContext } from '../../log/context.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
-import { querySpec } from '../../log/read/spec.js'
 import type { Window } from '../../log/read/window.js'
 import { ruleRecords, type StateDependencies } from '../../log/state/rule-records.js'
 import type { StateLog } from '../../log/state/state-log.js'
@@ -75,16 +74,15 @@ export async function newestNeeded(
 
 /** Returns the error for the newest event in a window that was lost to damage and may match the filters. */
 export async function lossAmong(
-  { native }: Session,
+  session: Session,
   filters: readonly CheckedFilter[],
   window: Pick<Window, 'after' | 'asOf'>,
 ): Promise<TetralogError | undefined> {
+  const { native } = session
   if (!native.hasLost) return undefined
-  const lost = await native
-    .newestLost(querySpec(filters, window, undefined))
-    .catch((error: unknown) => {
-      throw fromNative(error)
-    })
+  const lost = await native.newestLost(session.specOf(filters, window)).catch((error: unknown) => {
+    throw fromNative(error)
+  })
   return lost === null ? undefined : historyLost(lost.entity, lost.version, lost.position)
 }
 

@@ -3,7 +3,7 @@
 import { fromNative } from '../../base/errors.js'
 import { EVERYTHING } from '../../log/read/filter.js'
 import type { Session } from '../../log/read/session.js'
-import { querySpec, streamSpec } from '../../log/read/spec.js'
+import { streamSpec } from '../../log/read/spec.js'
 import type { SavedHead } from '../../log/state/saved-states.js'
 
 /** The events that a state was computed from. */
@@ -28,7 +28,7 @@ export async function isOutdated(
     if (session.isAtEpoch(deletionEpoch)) return false
     const events =
       entity === undefined
-        ? querySpec(filters, { asOf: version }, undefined)
+        ? session.specOf(filters, { asOf: version })
         : streamSpec(entity, {}, version + 1)
     return await native.isChangedSince(events, deletionEpoch, facts && [...facts], countsUndone)
   } catch (error) {

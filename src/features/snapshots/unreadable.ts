@@ -4,7 +4,6 @@
 
 import { stateUnreadable, type TetralogError } from '../../base/errors.js'
 import { EVERYTHING } from '../../log/read/filter.js'
-import { querySpec } from '../../log/read/spec.js'
 import {
   decodeHead,
   entityOfState,
@@ -35,7 +34,7 @@ export async function mayHoldExpired(
       (await (head ? newestHeldAlone(context, name, head) : newestExpired(session, entity))) >= 0
     )
   const filters = head?.filters ?? filtersInName(name) ?? EVERYTHING
-  return session.native.mayHaveExpired(querySpec(filters, { asOf: head?.version }, undefined))
+  return session.native.mayHaveExpired(session.specOf(filters, { asOf: head?.version }))
 }
 
 /** Whether a stored state must stay, because the runtime that has computed `next` could not start from it. */

@@ -40,7 +40,7 @@ const receiptIn = (verdict: RepeatVerdict): Receipt =>
 
 export const comparerOf = (session: Session, schemas: PayloadSchemas | undefined): Comparer => ({
   schemas,
-  renames: session.declarations?.conversion?.renames ?? schemas?.conversion?.renames,
+  renames: session.upcast?.renames ?? schemas?.conversion?.renames,
   pause: wait,
 })
 

@@ -20,7 +20,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import { type DataKey, isEnvelopeType } from '../personal/codec/envelope.js'
-import type { Conversion } from './conversion.js'
+import type { Convert } from './known-conversions.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
@@ -92,8 +92,8 @@ export interface BatchSource {
   event(position: number): Uint8Array
   /** Runs a step of a read whose events will use this source. */
   during?<T>(step: () => Promise<T>): Promise<T>
-  /** The store's options `formerly` and `upcast`. */
-  readonly upcast?: Conversion | undefined
+  /** Applies the renames, and the option `upcast`. */
+  readonly upcast?: Convert | undefined
 }
 
 /** The number of previous links that are fetched together, which takes a fraction of a millisecond. */
@@ -161,7 +161,7 @@ export class EventBatch {
     return this.#wrapped
   }
 
-  get upcast(): Conversion | undefined {
+  get upcast(): Convert | undefined {
     return this.#source.upcast
   }
 

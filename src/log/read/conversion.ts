@@ -8,9 +8,7 @@ import { stringifyJson } from '../../base/platform.js'
 import { readFields } from '../../base/validate/options.js'
 import type { RecordedEvent, Upcast } from '../../types/index.js'
 import { memberPath } from '../codec/json.js'
-import type { CheckedFilter } from './checked-filter.js'
 import { checkStrings } from './filter.js'
-import { admitsFact } from './patterns.js'
 import { checkRenames, type Renames, renamed } from './renames.js'
 
 type Members = Record<string, unknown>
@@ -146,29 +144,4 @@ function refuseUnlisted(before: unknown, after: unknown, written: ReadonlySet<st
     throw new Error(
       `it has added, changed or removed ${describe(changed)}: add that field to upcast.writes`,
     )
-}
-
-const has = (fields: Fields, name: string): boolean => fields === 'all' || fields.has(name)
-
-/** Whether `upcast` may write a field in the events of any fact. */
-export const mayWrite = ({ always, byFact }: Writes, name: string): boolean =>
-  [always, ...byFact.values()].some((fields) => has(fields, name))
-
-export function refuseWrittenFields(
-  filters: readonly CheckedFilter[],
-  { always, byFact }: Writes,
-  argument: string,
-): void {
-  for (const filter of filters) {
-    for (const name in filter.payload) {
-      let isWritten = has(always, name)
-      for (const [fact, fields] of byFact)
-        isWritten ||= has(fields, name) && admitsFact(filter, fact)
-      if (!isWritten) continue
-      throw invalidArgument(
-        memberPath(`${argument}.payload`, [name]),
-        "is among upcast.writes, but a filter sees only what is stored: test it in your code, or name the other facts that you mean. If the field was only renamed, write formerly: { registered: { email: 'mail' } } instead of converting it",
-      )
-    }
-  }
 }

@@ -4,18 +4,18 @@ import { fromNative } from '../../base/errors.js'
 import type { Gap } from './batch.js'
 import type { CheckedFilter } from './checked-filter.js'
 import type { Session } from './session.js'
-import { querySpec } from './spec.js'
 import type { Window } from './window.js'
 
 /** Counts the matching events in a range of positions that retention rules hide. */
 export async function countMissed(
-  { native }: Session,
+  session: Session,
   filters: readonly CheckedFilter[],
   range: Pick<Window, 'after' | 'asOf'>,
 ): Promise<number> {
+  const { native } = session
   if (!native.hasExpired || filters.length === 0) return 0
   try {
-    return await native.missed(querySpec(filters, range, undefined))
+    return await native.missed(session.specOf(filters, range))
   } catch (error) {
     throw fromNative(error)
   }

@@ -144,8 +144,7 @@ export class LogQuery<E extends EventType = EventType>
     const { personal } = this.#session
     // Internal filters were translated when they were saved or their reader started, but a field may have been renamed
     // since.
-    if (!this.#needsBlinding)
-      return personal?.withOtherNames(this.#filters, 'filter') ?? this.#filters
+    if (!this.#needsBlinding) return this.#session.withOtherNames(this.#filters)
     const stored = this.#session.onStored(this.#filters, 'filter')
     return personal?.blind(stored, 'filter', mixed) ?? stored
   }

@@ -13,12 +13,15 @@ import type { BatchSource } from './batch.js'
 import type { CheckedFilter } from './checked-filter.js'
 import type { Conversion } from './conversion.js'
 import { Health } from './health.js'
+import { KnownConversions } from './known-conversions.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
 import type { RequiredFields } from './required-fields.js'
 import { type FileHolder, retire } from './retiring.js'
 import { SharedSource, selfContainedSource } from './source.js'
+import { querySpec } from './spec.js'
 import { AddonWakeUps, type WakeUps } from './wake-ups.js'
+import type { Window } from './window.js'
 
 /** A read that waits for the engine. `fail` ends it when the store closes. */
 export interface WaitingRead {
@@ -56,7 +59,7 @@ export class Session {
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #selfContainedSource: BatchSource | undefined
-  readonly upcast: Conversion | undefined
+  conversions: KnownConversions
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
   #closed = false
@@ -81,12 +84,12 @@ export class Session {
     this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
     this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.turns = this.#addon && new ReadTurns(true)
-    this.upcast = upcast
+    this.conversions = new KnownConversions(upcast)
     // Windows cannot remove files that are in use, so events must not keep any.
     this.hasSelfContainedBatches =
       this.#addon === undefined || (platform === 'win32' && path !== undefined)
     this.#selfContainedSource = this.hasSelfContainedBatches
-      ? selfContainedSource(upcast)
+      ? selfContainedSource(this.conversions)
       : undefined
     if (path !== undefined) this.#timer = Session.#checkFilesRegularly(weakRef(this))
   }
@@ -116,9 +119,42 @@ export class Session {
     return this.declarations?.personal
   }
 
-  /** Translates a program's filters to filters on the stored payloads. Every call that takes filters begins with this. */
+  /** The process's own options `formerly` and `upcast`. */
+  get upcast(): Conversion | undefined {
+    return this.conversions.own
+  }
+
+  /** Call this when the store's context is created, so that other listeners see the new conversions. */
+  follow(declarations: KnownDeclarations): void {
+    const { conversions } = this
+    this.declarations = declarations
+    declarations.watch(() => conversions.setStored(declarations.history.conversions))
+  }
+
+  /** Translates a program's filters to filters on the stored payloads. Every call that takes filters begins with this, or with `toKeep()`. */
   onStored(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
-    return this.declarations?.onStored(filters, argument) ?? filters
+    this.conversions.check(filters, argument, this.personal)
+    return this.conversions.withAllNames(filters, argument, this.personal)
+  }
+
+  /**
+   * Like `onStored()`, for the filters of a state, consumer or rule. They lack the names that only the store's record
+   * has, so that another program's rename does not make them other filters. Each use adds those with `withOtherNames()`.
+   */
+  toKeep(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
+    this.conversions.check(filters, argument, this.personal)
+    return this.conversions.withOwnNames(filters, argument, this.personal)
+  }
+
+  /** Extends filters that were stored or are running to all names that their fields have now. */
+  withOtherNames(filters: readonly CheckedFilter[], argument = 'filter'): readonly CheckedFilter[] {
+    const all = this.conversions.withAllNames(filters, argument, this.personal)
+    return this.personal?.withOtherNames(all, argument) ?? all
+  }
+
+  /** Packs a query for the events of filters that were stored or are running. */
+  specOf(filters: readonly CheckedFilter[], window: Window = {}): Uint8Array {
+    return querySpec(this.withOtherNames(filters), window, undefined)
   }
 
   /** Whether the engine is reached over RPC. */
@@ -128,11 +164,6 @@ export class Session {
 
   get closed(): boolean {
     return this.#closed
-  }
-
-  /** Whether payloads go through the option `formerly` or `upcast`. */
-  get hasUpcast(): boolean {
-    return this.upcast !== undefined
   }
 
   /** Whether the cached deletion epoch equals this one, which means that no deletion or undeletion is known since. */
@@ -200,7 +231,7 @@ export class Session {
 
   #shared(): SharedSource {
     this.#countRead()
-    this.#source ??= new SharedSource(this.addon.source(), this.upcast)
+    this.#source ??= new SharedSource(this.addon.source(), this.conversions)
     return this.#source
   }
 

@@ -4,21 +4,25 @@ import { fromNative, previousLinkLost } from '../../base/errors.js'
 import type { NativeSource } from '../../native/binding.js'
 import type { Bytes } from '../../types/index.js'
 import type { BatchSource } from './batch.js'
-import type { Conversion } from './conversion.js'
+import type { Convert, KnownConversions } from './known-conversions.js'
 import { TextCache } from './texts.js'
 
 /** The source that a store's events share. It lives, and keeps files open, as long as any of those events. */
 export class SharedSource implements BatchSource {
   readonly texts = new TextCache()
-  readonly upcast: Conversion | undefined
+  readonly #conversions: KnownConversions
   readonly #native: NativeSource
   #isRetired = false
   /** The number of read steps in progress. */
   #steps = 0
 
-  constructor(native: NativeSource, upcast: Conversion | undefined) {
-    this.upcast = upcast
+  constructor(native: NativeSource, conversions: KnownConversions) {
+    this.#conversions = conversions
     this.#native = native
+  }
+
+  get upcast(): Convert | undefined {
+    return this.#conversions.convert
   }
 
   text(position: number, serial: number, reference: number): string {
@@ -70,9 +74,11 @@ export class SharedSource implements BatchSource {
 }
 
 /** Returns the source for self-contained batches. It holds no reference to the store. */
-export function selfContainedSource(upcast: Conversion | undefined): BatchSource {
+export function selfContainedSource(conversions: KnownConversions | undefined): BatchSource {
   return {
-    upcast,
+    get upcast() {
+      return conversions?.convert
+    },
     texts: { get: neverAsked },
     text: neverAsked,
     event: neverAsked,

@@ -8,7 +8,7 @@ import { resultBudget } from '../../base/loop/turn-budget.js'
 import { type Weak, weakRef } from '../../base/platform.js'
 import type { Bytes } from '../../types/index.js'
 import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read/batch.js'
-import type { Conversion } from '../read/conversion.js'
+import type { Convert } from '../read/known-conversions.js'
 import type { Texts } from '../read/texts.js'
 
 /**
@@ -24,7 +24,7 @@ const MIN_PRUNE_SIZE = 64
  */
 class DetachableSource implements BatchSource {
   readonly texts: Texts
-  readonly upcast: Conversion | undefined
+  readonly upcast: Convert | undefined
   copies: ReadonlyMap<number, EventBatch> | undefined
   #source: BatchSource | undefined
   readonly #positions: Iterable<number>

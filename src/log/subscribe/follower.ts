@@ -68,7 +68,7 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
  */
 export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly id: number
-  /** The filters are replaced when a declaration of personal data renames a field. */
+  /** The filters are replaced when the store learns another name of a field. */
   filters: readonly CheckedFilter[]
   /** Counts the matching events that the follower skips, because retention rules had hidden them. */
   readonly missed = new MissedEvents()
@@ -126,6 +126,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.#removeHolder = session.addHolder(this)
     this.#stopWatching = session.declarations?.watchFilters(
       filters,
+      (some) => session.withOtherNames(some, 'filter'),
       (renamed) => {
         this.filters = renamed
         this.#filtersChanged = true

@@ -5,6 +5,7 @@ import { fromData, toData } from '../../base/error-data.js'
 import { forbiddenIfLimited, fromNative, TetralogError } from '../../base/errors.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { Info } from '../../log/info.js'
+import type { KnownDeclarations } from '../../log/personal/read/known-declarations.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import type { Health } from '../../log/read/health.js'
 import { countPurged } from '../../log/read/missed.js'
@@ -39,11 +40,17 @@ export class RestrictedSession extends Session {
       restrictedWakeUps(whole.wakeUps, restriction.packed),
     )
     this.#whole = whole
+    this.conversions = whole.conversions
     this.turns = turns
     this.restriction = restriction
     this.deletions = deletions
     this.health = whole.health
     this.catchUp = whole.catchUp
+  }
+
+  /** The whole store's session keeps the shared conversions up to date. */
+  override follow(declarations: KnownDeclarations): void {
+    this.declarations = declarations
   }
 
   /**

@@ -16,7 +16,7 @@ import { readHead } from '../../../log/read/single-events.js'
 import type { ShutdownSteps } from '../../../log/shutdown-steps.js'
 import { followedFilters } from '../../../log/subscribe/options.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../../types/index.js'
-import { withRenames } from '../due.js'
+import { refuseWrittenDue } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
 import { waitFor } from '../store-waits.js'
@@ -44,10 +44,11 @@ export async function createConsumer(
 ): Promise<void> {
   const { session, info, order, writer, ownConsumers, shutdown } = context
   const name = consumerName(rawName)
-  const named = session.onStored(followedFilters(match, 'filter'), 'filter')
+  const named = session.toKeep(followedFilters(match, 'filter'), 'filter')
   const filters =
     context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const options = pullOptions(rawOptions)
+  refuseWrittenDue(options.due, filters, session.conversions)
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)
   if (info.readOnly) throw readOnly()
@@ -57,7 +58,6 @@ export async function createConsumer(
   const create = async (): Promise<void> => {
     await writer.call(CREATE_CONSUMER, {
       ...options,
-      due: withRenames(options.due, filters, session.upcast?.renames),
       pull: { ...options.pull, durability },
       name,
       filters,

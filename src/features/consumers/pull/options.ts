@@ -16,7 +16,7 @@ import { deliveryDurability } from '../../../log/bucket-durability.js'
 import { checkStoredFilters } from '../../../log/read/filter.js'
 import type { FollowStart } from '../../../log/subscribe/follower.js'
 import type { PullSettings } from '../../../types/index.js'
-import { checkRenamed, withFormerPaths } from '../due.js'
+import { withFormerPaths } from '../due.js'
 import { shortened, textOf } from '../handler/failures.js'
 import {
   attemptsOf,
@@ -109,10 +109,9 @@ export function settingsOf(order: Order, { metadata, ...rest }: PullRecord): Pul
 }
 
 export function checkDefinition(given: PullDefinition): PullDefinition {
-  const { renamed, ...paths } = given.due ?? {}
   const { order, due, pull } = pullOptions({
     ...settingsOf(given.order, given.pull),
-    due: given.due && withFormerPaths(paths),
+    due: withFormerPaths(given.due),
   })
   const filters = checkStoredFilters(given.filters, 'filter')
   return {
@@ -120,7 +119,7 @@ export function checkDefinition(given: PullDefinition): PullDefinition {
     name: consumerName(given.name),
     filters,
     order,
-    due: due && { ...due, ...checkRenamed(renamed) },
+    due,
     pull,
     identity: checkWorker(given.identity),
   }

@@ -18,7 +18,7 @@ export function scheduleTimer(
 ): Error | undefined {
   const { position } = event
   if (schedule.knowsTimer(position)) return undefined
-  const dueAt = dueTimeOf(record.due as CheckedDue, event)
+  const dueAt = dueTimeOf(record.due as CheckedDue, event, context.session.conversions)
   if (typeof dueAt === 'number') return void timers.push([dueAt, position])
   const key = String(position)
   const now = context.time.now()

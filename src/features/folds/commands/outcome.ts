@@ -3,7 +3,7 @@
 
 import { afterAppend, hasCode } from '../../../base/errors.js'
 import { originalReceipt } from '../../../log/append/idempotency.js'
-import { allSpec, querySpec } from '../../../log/read/spec.js'
+import { allSpec } from '../../../log/read/spec.js'
 import type { Receipt, RecordedEvent } from '../../../types/index.js'
 import { newestNeeded } from '../../snapshots/expired.js'
 import { isUndisturbed } from '../../snapshots/stamps.js'
@@ -103,7 +103,7 @@ async function readAndApply<S>(
   const { own } = append.basis
   const window = { from: receipt.position, asOf: receipt.lastPosition }
   const cursor = input.cursor(() =>
-    ownFilters ? querySpec(ownFilters, window, undefined) : allSpec(window, undefined),
+    ownFilters ? context.session.specOf(ownFilters, window) : allSpec(window, undefined),
   )
   if (known) {
     const items = (start: number, end: number) => known.slice(start, end)

@@ -3,6 +3,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { parseJson, stringifyJson } from '../../../base/platform.js'
+import {
+  type ConversionRecord,
+  isEmptyRecord,
+  NO_CONVERSIONS,
+} from '../../read/conversion-record.js'
 import { ClearData, type StoredInClear } from './clear-data.js'
 import {
   clearNames,
@@ -58,11 +63,19 @@ interface ClearRecord {
   readonly undeclared?: readonly ClearFields[] | undefined
   /** Set once `undeclared` accounts for the events that were stored before a release recorded them. */
   readonly isSurveyed?: true | undefined
+  /** This is not about personal data, but must reach every process as promptly. */
+  readonly conversions?: ConversionRecord | undefined
 }
 
 type OtherFacts = Pick<DeclarationHistory, keyof ClearRecord>
 
 export const LOST_HISTORY = '{"revision":1,"isLost":true}'
+
+const CONVERSIONS = Buffer.from('"conversions":{"renamed":')
+
+/** Whether bytes may contain a history that has conversions. Other data rarely gives a false alarm. */
+export const mayRecordConversions = ({ buffer, byteOffset, length }: Uint8Array): boolean =>
+  Buffer.from(buffer, byteOffset, length).includes(CONVERSIONS)
 
 const ENDED = -1
 const ENDED_WITHOUT_ENVELOPES = -2
@@ -87,6 +100,9 @@ export class DeclarationHistory {
   readonly isLost: boolean
   readonly undeclared: ReadonlyMap<string, readonly string[]>
   readonly isSurveyed: boolean
+  readonly conversions: ConversionRecord
+  /** Whether it has nothing about personal data. */
+  readonly isEmpty: boolean
   /** What a process without a declaration of its own may store in the clear. */
   readonly clearData: ClearData | undefined
   readonly #revision: number
@@ -105,6 +121,7 @@ export class DeclarationHistory {
       isLost = false,
       undeclared = [],
       isSurveyed = false,
+      conversions = NO_CONVERSIONS,
     } = (text === '' ? {} : parseJson(text)) as ClearRecord & {
       revision?: number
       tracked?: FactField[]
@@ -126,6 +143,8 @@ export class DeclarationHistory {
     this.isLost = isLost
     this.undeclared = new Map(undeclared)
     this.isSurveyed = isSurveyed
+    this.conversions = conversions
+    this.isEmpty = facts.length + clear.length + undeclared.length === 0 && !isLost && !isSurveyed
     this.clearData = this.clearDataFor(this.inForce, [], undefined)
   }
 
@@ -335,6 +354,10 @@ export class DeclarationHistory {
     })
   }
 
+  withConversions(conversions: ConversionRecord): DeclarationHistory {
+    return this.#with([], this.#tracked, this.checkEpoch, { conversions })
+  }
+
   #undeclaredWithout(facts: readonly string[]): OtherFacts['undeclared'] {
     return new Map([...this.undeclared].filter(([fact]) => !facts.includes(fact)))
   }
@@ -355,7 +378,10 @@ export class DeclarationHistory {
     checkEpoch = this.checkEpoch,
     others: Partial<OtherFacts> = {},
   ): DeclarationHistory {
-    const { clear, stored, isLost, undeclared, isSurveyed } = { ...(this as OtherFacts), ...others }
+    const { clear, stored, isLost, undeclared, isSurveyed, conversions } = {
+      ...(this as OtherFacts),
+      ...others,
+    }
     const tracked = [...new Map(fields.map((one) => [stringifyJson(one), one])).values()]
     const changes = given.map(
       ([fact, next]) => [fact, { ...this.#facts.get(fact), ...next }] as const,
@@ -368,7 +394,10 @@ export class DeclarationHistory {
     if (
       isSame &&
       isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before) &&
-      isDeepStrictEqual([undeclared, isSurveyed], [this.undeclared, this.isSurveyed])
+      isDeepStrictEqual(
+        [undeclared, isSurveyed, conversions],
+        [this.undeclared, this.isSurveyed, this.conversions],
+      )
     )
       return this
     return new DeclarationHistory(
@@ -382,6 +411,7 @@ export class DeclarationHistory {
         ...(isLost && { isLost }),
         ...(undeclared.size > 0 && { undeclared: [...undeclared] }),
         ...(isSurveyed && { isSurveyed }),
+        ...(!isEmptyRecord(conversions) && { conversions }),
       }),
     )
   }

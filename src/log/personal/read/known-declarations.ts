@@ -4,8 +4,6 @@
 import { closed, invalidArgument } from '../../../base/errors.js'
 import { now, wait } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
-import { type Conversion, refuseWrittenFields } from '../../read/conversion.js'
-import { withFormerNames } from '../../read/renames.js'
 import type { ClearData, StoredInClear } from './clear-data.js'
 import { type ClearFields, DeclarationHistory, type FactField } from './declaration-history.js'
 import { clearNames, type Declarations } from './declarations.js'
@@ -31,8 +29,6 @@ export class KnownDeclarations {
   revisionCode = 0
   /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
-  /** Set if the program reads other payloads than those that are stored. */
-  conversion: Conversion | undefined
   /**
    * The *contested* fields, by fact. This process would encrypt them, but another version of the declaration leaves
    * them clear, and the history does not list them as encrypted yet. A fact without such fields has no entry.
@@ -54,16 +50,6 @@ export class KnownDeclarations {
   /** When this process learnt of the check that is running. */
   #uncheckedSince = 0
   readonly #listeners = new Set<() => void>()
-
-  /** Translates a program's filters, which describe payloads as it reads them, to filters on the stored payloads. */
-  onStored(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
-    if (this.conversion === undefined) return filters
-    const { writes, renames } = this.conversion
-    if (writes !== undefined) refuseWrittenFields(filters, writes, argument)
-    return withFormerNames(filters, renames, argument, (fact, field) =>
-      Object.hasOwn(this.own.get(fact)?.formerly ?? {}, field),
-    )
-  }
 
   /** Only a store with keys has an `index`. */
   setOwn(own: Declarations, clear: readonly string[], index?: BlindIndex): void {
@@ -139,6 +125,7 @@ export class KnownDeclarations {
    */
   watchFilters(
     given: readonly CheckedFilter[],
+    withOtherNames: (filters: readonly CheckedFilter[]) => readonly CheckedFilter[],
     onRenamed: (filters: readonly CheckedFilter[]) => void,
     onOutdated: (error: unknown) => void,
   ): (() => void) | undefined {
@@ -149,7 +136,7 @@ export class KnownDeclarations {
       return undefined
     const check = (): void => {
       try {
-        const all = this.personal?.withOtherNames(filters, 'filter') ?? filters
+        const all = withOtherNames(filters)
         if (all !== filters) onRenamed(all)
         filters = all
       } catch (error) {
@@ -169,7 +156,7 @@ export class KnownDeclarations {
 
   #update(): void {
     const { own, history } = this
-    const isEmpty = own.size === 0 && history.text === ''
+    const isEmpty = own.size === 0 && history.isEmpty
     this.personal = isEmpty
       ? undefined
       : new PersonalData(own, history, this.#index, this.#historyAtStart)

@@ -120,6 +120,13 @@ export class PersonalData {
     return blinded.every((filter, nth) => filter === filters[nth]) ? filters : blinded
   }
 
+  /** Whether `withOtherNames()` covers all these names of one field. */
+  hasNames(fact: string, names: readonly string[]): boolean {
+    return this.#renames.some(
+      (one) => one.fact === fact && names.every((name) => one.names.includes(name)),
+    )
+  }
+
   withOtherNames(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
     return withOtherNames(filters, this.#renames, argument)
   }

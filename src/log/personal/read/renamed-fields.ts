@@ -1,9 +1,10 @@
-// Extends a filter on a renamed field of personal data to the field's other names.
+// Extends a filter on a renamed field of personal data to the field's other names. Unlike
+// rename-alternatives.ts, it matches any of them, because the engine cannot tell whether an encrypted one is absent.
 
 import { stringifyJson } from '../../../base/platform.js'
 import type { CheckedFilter } from '../../read/checked-filter.js'
 import { admitsFact } from '../../read/patterns.js'
-import { MAX_ALTERNATIVES, tooManyAlternatives } from '../../read/renames.js'
+import { MAX_ALTERNATIVES, tooManyAlternatives } from '../../read/rename-alternatives.js'
 
 export interface Rename {
   readonly fact: string
