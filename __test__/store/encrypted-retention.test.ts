@@ -213,13 +213,15 @@ testOfWriter('a rule waits for a snapshot that is being written', async () => {
 testOfWriter('a rule goes on if events are purged while they wait', async () => {
   const { store } = await withSnapshot()
   await store.append(credits(20, undefined, 'purged'))
-  const { addon, projections } = embeddedContextOf(store)
+  const { addon, projections, session } = embeddedContextOf(store)
   const rule = { name: 'few', maxCount: 5, byClock: false }
   const expiry = await addon.expire(querySpec(EVERYTHING, {}, undefined), rule)
   expect(await expiry.search()).toBe(30)
   await store.delete({ entity: 'purged' })
   await store.compact()
-  expect(await projections.hide({ expiry, isDeadline: false, report() {} }, async () => {})).toBe(0)
+  expect(
+    await projections.hide({ session, expiry, isDeadline: false, report() {} }, async () => {}),
+  ).toBe(0)
   expect(await store.all().count()).toBe(20)
 })
 
