@@ -61,6 +61,14 @@ test("a payload's own field metadata is not taken for the event's", async () => 
   expect((await read())[1]).toEqual([{ metadata: {} }, metadata])
 })
 
+test('a name with brackets is taken as it is, or refused if it would miss an item', async () => {
+  const store = await openStore(temporaryFolder())
+  await store.append([paid, { ...paid, entity: 'form:1', payload: { 'lines[0]': 1 } }])
+  const members = ['lines[0]']
+  await expect(store.redact('order:1', { members })).rejects.toThrow(/write .payload\.lines\.0/)
+  expect(await store.redact('form:1', { members })).toMatchObject({ events: 1 })
+})
+
 test.each(['home.street', 'payload.home'])('%s is refused if it is encrypted', async (member) => {
   const { store } = await declaringStore()
   await store.append(registered('user:1', 'x', { home: { street: 'Lane' } }))

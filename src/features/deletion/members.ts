@@ -78,7 +78,7 @@ export async function storedMembers(
   members: readonly string[],
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<string[]> {
-  await refuseMistakenParts(session, filters, members, window)
+  await refuseMisreadMembers(session, filters, members, window)
   const { conversions } = session
   const hasUpcast = conversions.own?.writes !== undefined
   const paths = members.flatMap((member) => inPayload(member) ?? [])
@@ -123,28 +123,39 @@ export async function storedMembers(
   )
 }
 
-/** Payloads often have a field `metadata` or `payload` of their own, in which a path that names a part finds nothing. */
-async function refuseMistakenParts(
+/** Returns the path that another reading of a member gives, if it has one. */
+function otherReading(member: string): string | undefined {
+  // Payloads often have a field `metadata` or `payload` of their own.
+  if (/^(payload|metadata)\./.test(member)) return `payload.${member}`
+  // The names in a form may end in brackets.
+  return /\[\d+\]$/.test(member) ? `payload.${member.replace(/\[(\d+)\]/g, '.$1')}` : undefined
+}
+
+/** Refuses a member that finds nothing in an event, while another reading of it does. */
+async function refuseMisreadMembers(
   session: Session,
   filters: readonly CheckedFilter[],
   members: readonly string[],
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
-  const ofParts = members.filter(
-    (path) => /^(payload|metadata)\./.test(path) && !members.includes(`payload.${path}`),
-  )
-  if (ofParts.length === 0) return
+  const ambiguous = members.flatMap((member) => {
+    const other = otherReading(member)
+    return other === undefined || members.includes(other) ? [] : { member, other }
+  })
+  if (ambiguous.length === 0) return
   for await (const event of new LogQuery(session, filters, window, true)) {
     // An earlier redaction may have removed the field that is meant.
     if (event.redacted) continue
     const payload =
       unlessUnreadable(() => payloadBeforeUpcast(event)) ?? unlessUnreadable(() => event.json())
     const parts = { payload, metadata: unlessUnreadable(() => event.metadata) }
-    const path = ofParts.find((one) => hasPath(payload, one) && !hasPath(parts, one))
-    if (path === undefined) continue
+    const isFound = (member: string) =>
+      hasPath(member.includes('.') ? parts : Object.values(parts), member)
+    const missed = ambiguous.find(({ member, other }) => hasPath(parts, other) && !isFound(member))
+    if (missed === undefined) continue
     throw invalidArgument(
       ARGUMENT,
-      `has ${describe(path)}, which names a field of the event's ${firstName(path)}. The event at position ${event.position} has that whole path inside its payload, where it would stay: write ${describe(`payload.${path}`)}`,
+      `has ${describe(missed.member)}, which removes nothing from the event at position ${event.position}. For the field in its payload, write ${describe(missed.other)}`,
     )
   }
 }
