@@ -119,6 +119,7 @@ export async function simulate(given, journal) {
   let table
   let members
   let working
+  let broken
   let isEnding = false
   /** Set while a kill waits for a compaction or backup. */
   let onWriting
@@ -223,6 +224,24 @@ export async function simulate(given, journal) {
     async stopExpiry() {
       for (const lane of lanes) await lane.stopExpiry(despiteOutages)
     },
+
+    /** Returns the list of the store, and that of its server if this process runs lanes. */
+    async problems() {
+      if (given.lanes.length === 0) return [await store.problems()]
+      const headers = { authorization: `Bearer ${given.adminToken}` }
+      return [await store.problems(), await (await fetch(`${url}/problems`, { headers })).json()]
+    },
+
+    async breakProjection() {
+      broken = store.project(
+        { initial: () => 0, apply: () => JSON.parse('') },
+        {},
+        { partial: true },
+      )
+      await broken.stopped.catch(() => {})
+    },
+
+    closeBrokenProjection: () => broken.close(),
 
     /** Purges all that is deleted, and all that the older keys protect. */
     async purge() {

@@ -13,6 +13,7 @@ import { allowWarnings } from '../helpers/warnings.js'
 import { disturbancesOf } from './disturbances.js'
 import { hasZstd } from './files.mjs'
 import { EXPECTED_WARNINGS, Judge } from './judge.js'
+import { checkProblems } from './problems-check.js'
 import { Run, SETTLING, type Slot, WAYS } from './run.js'
 
 allowWarnings(...EXPECTED_WARNINGS)
@@ -48,6 +49,8 @@ async function simulate(run: Run): Promise<void> {
   run.hasFaults = false
   await run.everywhere('await work.catchUp()')
   await run.everywhere('await work.stopExpiry()')
+  // The deterministic simulation checks the other modes.
+  if (run.way === 'shared') await checkProblems(run)
   for (const slot of run.slots) await run.in(slot, 'await work.purge()')
   // Subscriptions, projections and consumers are still running.
   await vi.waitFor(async () => {

@@ -286,6 +286,7 @@ describe('while a new clear field is being checked', () => {
 })
 
 test('a check that fails is no finding, and only filters on the new field depend on it', async () => {
+  allowWarnings('TASK_FAILING')
   const open = await releases()
   await (await open(SECRET)).append(OTHER)
   const failing = vi.spyOn(KeyCache.prototype, 'fetch').mockRejectedValue(new Error('No key.'))
