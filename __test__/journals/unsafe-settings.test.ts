@@ -16,7 +16,10 @@ test('an unsafe setting is listed until a connection no longer finds it', async 
     async open({ reportUnsafe }) {
       for (const setting of settings) reportUnsafe(setting)
       return {
-        put: async (n, item) => ({ isStored: n === items.length + 1 && items.push(item) > 0, owesHint: false }),
+        put: async (n, item) => ({
+          isStored: n === items.length + 1 && items.push(item) > 0,
+          owesHint: false,
+        }),
         read: async (after) => items.map((item, nth) => ({ n: nth + 1, item })).slice(after),
         last,
         peek: last,
@@ -26,7 +29,9 @@ test('an unsafe setting is listed until a connection no longer finds it', async 
     },
   })
   const store = await openStore(temporaryFolder(), { journal })
-  expect(await store.problems()).toEqual([{ code: 'JOURNAL_UNSAFE', message: 'The journal memory does not sync.' }])
+  expect(await store.problems()).toEqual([
+    { code: 'JOURNAL_UNSAFE', message: 'The journal memory does not sync.' },
+  ])
   settings.clear()
   await journal.close?.()
   await journal.last()

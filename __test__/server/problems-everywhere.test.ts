@@ -183,7 +183,10 @@ describe('among nodes', { tags: 'slow' }, () => {
     allowWarnings(...OUTAGE_WARNINGS)
     const { a } = await twoNodes({ journalTimeoutMs: 200 })
     const put = vi.spyOn(a.way, 'put').mockRejectedValue(new Error('It is read-only.'))
-    await rejected(() => a.store.append(PLACED), 'ERR_JOURNAL', { written: 'unknown' })
+    await expect(a.store.append(PLACED)).rejects.toMatchObject({
+      code: 'ERR_JOURNAL',
+      written: 'unknown',
+    })
     await vi.waitUntil(async () => !(await a.store.stats()).cluster?.problem, LONG)
     expect(await listed(a.store)).toEqual(['JOURNAL_FAILING'])
     put.mockRestore()
