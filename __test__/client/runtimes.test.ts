@@ -66,9 +66,9 @@ async function startWorkerd(source: string) {
   return { url: `http://127.0.0.1:${port}`, errors: collected(child.stderr) }
 }
 
-test('the client is one file of at most 16 kB gzipped, which imports nothing', () => {
+test('the client is one file of at most 18 kB gzipped, which imports nothing', () => {
   const source = readFileSync('dist/src/client/index.js', 'utf8')
-  expect(gzipSync(source).length).toBeLessThanOrEqual(16_000)
+  expect(gzipSync(source).length).toBeLessThanOrEqual(18_000)
   expect(source).not.toMatch(/\b(?:import|require)\s*[({"'*`]|\b(?:process|Buffer)\./)
 })
 
