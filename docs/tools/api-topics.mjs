@@ -42,7 +42,7 @@ export const TOPICS = [
     file: 'folds',
     title: 'Folds and projections',
     summary: 'Folds, commands, projections, snapshots and stored values.',
-    sources: /^types\/(folds|state)$/,
+    sources: /^types\/(folds|state)$|state-views/,
   },
   {
     file: 'consumers',
