@@ -105,8 +105,16 @@ export const OPERATIONS = {
       const route = lane.pick(['store', 'tenant', 'import'])
       return { route, subject, event: { entity: person.entity, fact: 'moved', payload } }
     },
-    run: ({ route, subject, event }, lane) =>
-      append(lane, route, [{ ...event, encrypt: { subject, except: ['floor'] } }]),
+    async run({ route, subject, event }, lane) {
+      const events = [{ ...event, encrypt: { subject, except: ['floor'] } }]
+      try {
+        await append(lane, route, events)
+      } catch (error) {
+        // A limited token cannot be the first to hide a fact's fields from filters.
+        if (route !== 'tenant' || error.argument !== 'events.encrypt') throw error
+        await append(lane, 'store', events)
+      }
+    },
     apply: (state, { subject, event }) => withEvents(state, { ...event, subject }),
   },
 
