@@ -14,7 +14,6 @@ export const OUTAGE_WARNINGS = ['TASK_FAILING', 'TETRALOG_HANDLER_FAILED']
  * machine, so tests assert `problems()` instead.
  */
 export const LOGGED_LATER = [
-  'BUCKET_FAILING',
   'BUCKET_UNUSED',
   'CONSUMER_FAILING',
   'CONSUMER_PAUSED',
@@ -34,6 +33,9 @@ export const LOGGED_LATER = [
   'WRITER_UNREACHABLE',
   'TETRALOG_PROBLEM_ENDED',
 ]
+
+/** The other problems with this code are logged at once. */
+const BUCKET_FOUND_LATER = 'BUCKET_FAILING: The store cannot use its bucket.'
 
 export const codeOf = ({
   code,
@@ -90,7 +92,9 @@ export async function nextWarning(code: string): Promise<string> {
 function record(warning: Warning): void {
   const code = codeOf(warning) ?? warning.name
   const isAllowed =
-    allowedInTest.has(code) || [...allowedInSuites].some((codes) => codes.includes(code))
+    warning.message.startsWith(BUCKET_FOUND_LATER) ||
+    allowedInTest.has(code) ||
+    [...allowedInSuites].some((codes) => codes.includes(code))
   if (!isAllowed) unexpected.push(warning)
 }
 

@@ -39,6 +39,8 @@ type History = ReturnType<typeof historyOf>
 export const EXPECTED_WARNINGS = [
   ...OUTAGE_WARNINGS,
   ...LOGGED_LATER,
+  // A disk is replaced by a copy, or a writer of a shared directory leaves its last writes to the next one.
+  'BUCKET_FAILING',
   'CLOCK_OFF',
   'RECORDED_AHEAD',
 ]
@@ -89,7 +91,7 @@ export class Judge {
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
     this.#checkNoPlaintext(warnings)
     expect(warnings.filter((one) => !EXPECTED_WARNINGS.includes(`${codeOf(one)}`))).toEqual([])
-    const lagging = warnings.filter(({ message }) => message.includes('falling behind'))
+    const lagging = warnings.filter(({ message }) => message.includes('cannot use its bucket'))
     expect(lagging.filter(({ message }) => !message.includes(OUTAGE_CODE))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
     for (const folder of hasZstd ? run.folders : [])
