@@ -1,6 +1,9 @@
 // A problem that one thread, process or node has found is listed by all, and appears once in each program's log.
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import { generateKey, PermanentError, type Store } from '../../index.js'
+import { generateKey, PermanentError, type Problem, type Store } from '../../index.js'
+import { Conditions } from '../../src/base/conditions.js'
 import { projectInto } from '../../src/sql/index.js'
 import { contextOf } from '../../src/store.js'
 import { gate, twoNodes } from '../cluster/nodes.js'
@@ -41,6 +44,7 @@ describe.each([false, true])('with a server (shared: %s)', (shared) => {
     const projection = await stoppedProjection(owner)
     const problems = await owner.problems()
     expect(problems).toMatchObject([{ code: 'PROJECTION_STOPPED', name: 'total' }])
+    expect(JSON.stringify(problems)).not.toContain('a secret')
     for (const one of [store, client, other])
       await expect.poll(() => one.problems(), LONG).toEqual(problems)
     expect((await server.call('/problems')).json).toEqual(problems)
@@ -64,6 +68,17 @@ test("a client's problem outlasts a reconnection, and ends with the client", asy
   await polled(store).toEqual(['PROJECTION_STOPPED total'])
   await client.close()
   await polled(store).toEqual([])
+})
+
+test('a token that may only read adds no problem', async () => {
+  const store = await memoryStore()
+  await store.append(PLACED)
+  const [tokens, token] = [join(temporaryFolder(), 'tokens'), 'r'.repeat(40)]
+  writeFileSync(tokens, `read ${token} reports\n`, { mode: 0o600 })
+  const reader = await connected((await store.serve({ port: 0, tokens })).url, { token })
+  await stoppedProjection(reader)
+  expect(await listed(reader)).toEqual(['PROJECTION_STOPPED total'])
+  expect(await listed(store)).toEqual([])
 })
 
 test('a limited token neither hears of problems nor adds any', async () => {
@@ -209,7 +224,26 @@ describe('the log of a program that never asks', () => {
       for (const key of ['order:1', 'order:2']) await store.consumers.skip('mailer', key)
       expect(await ended).toMatch(/^DEAD_LETTERS has ended/)
     })
-    expect(warnings).toEqual([expect.stringMatching(/^DEAD_LETTERS: .*no such\\u000aaddress$/)])
+    expect(warnings).toEqual([expect.stringMatching(/^DEAD_LETTERS: .*consumers\.skip\(\)\.$/)])
+  })
+
+  test('quotes an error of its own process on one line', async () => {
+    const conditions = conditionsOf(await memoryStore())
+    const problem = { code: 'TASK_FAILING', brief: 'It fails.', message: 'It fails. a\nb' } as const
+    const warnings = await warningsOf('TASK_FAILING', () => conditions.raise('test', problem))
+    expect(warnings).toEqual(['TASK_FAILING: It fails. a\\u000ab'])
+  })
+
+  test('does not end what a check could not look for', async () => {
+    const conditions = new Conditions()
+    const check = (...found: Problem[]) =>
+      warningsOf('TETRALOG_PROBLEM_ENDED', () => conditions.noteFindings('store', found, 0))
+    const dead = { code: 'DEAD_LETTERS', name: 'mailer', message: 'It has some.' } as const
+    const unknown = { code: 'UNKNOWN', name: 'consumers', message: 'No answer.' } as const
+    await check(dead)
+    expect(await check(unknown)).toEqual([])
+    expect(await check(dead)).toEqual([expect.stringMatching(/^UNKNOWN/)])
+    expect(await check()).toEqual([expect.stringMatching(/^DEAD_LETTERS/)])
   })
 
   test("has another process's problem, and its end", async () => {

@@ -113,7 +113,7 @@ describe('a projection', () => {
       await store.append(PLACED)
       const projection = store.project(failing, { fact: 'placed' })
       await expect(projection.stopped).rejects.toThrow()
-      const message = expect.stringMatching(/project\(\) again.*not a number/)
+      const message = expect.stringMatching(/project\(\) again\.$/)
       expect(await store.problems()).toEqual([
         { code: 'PROJECTION_STOPPED', name: 'total', message },
       ])

@@ -15,7 +15,10 @@ import { printable } from './printable.js'
 import { warn } from './warnings.js'
 
 export interface Finding extends Problem {
-  /** The message without what it quotes of the program's errors, for places that a deletion does not reach. */
+  /**
+   * The message without what it quotes of the program's errors. A condition has only this, because no deletion reaches
+   * its copies. Only the process that raises it logs the whole message.
+   */
   readonly brief?: string | undefined
 }
 
@@ -23,7 +26,7 @@ export interface Finding extends Problem {
 export type CheckScope = 'store' | 'process'
 
 /** A problem as it travels between threads, processes and nodes. */
-export interface Condition extends Finding {
+export interface Condition extends Problem {
   /** Identifies it while its message changes. Checks that find the same problem give it the same id. */
   readonly id: string
   /** The `Conditions` that has raised it. */
@@ -38,6 +41,8 @@ export interface Condition extends Finding {
 
 interface Entry {
   condition: Condition
+  /** What `raise()` or the check was given. */
+  problem: Finding
   readonly since: number
   timer?: NodeJS.Timeout | undefined
 }
@@ -76,7 +81,7 @@ export class Conditions {
     const id = before?.id ?? `${this.source}/${++this.#count}`
     const entry = this.#store(key, problem, id, afterMs)
     if (entry.condition.isDue) clearTimeout(entry.timer)
-    else entry.timer ??= setTimeout(() => this.raise(key, entry.condition), afterMs).unref()
+    else entry.timer ??= setTimeout(() => this.raise(key, entry.problem), afterMs).unref()
     if (!isSame(before, entry.condition)) this.#changed()
   }
 
@@ -150,6 +155,10 @@ export class Conditions {
     return () => void this.#listeners.delete(listener)
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   /** From now on no end is logged, because closing a store ends its conditions without resolving them. */
   close(): void {
     this.#isClosed = true
@@ -161,13 +170,13 @@ export class Conditions {
   }
 
   #store(key: unknown, problem: Finding, id: string, afterMs: number, scope?: CheckScope): Entry {
-    const { code, name, message, brief } = problem
+    const { code, name, brief: message = problem.message } = problem
     const earlier = this.#entries.get(key)
     const since = earlier?.since ?? now()
     const isDue = earlier?.condition.isDue === true || now() - since >= afterMs
     const origin = { id, source: this.source, process: thisProcess(), isDue, scope }
-    const condition = { code, ...(name !== undefined && { name }), message, brief, ...origin }
-    const entry = Object.assign(earlier ?? { since }, { condition })
+    const condition = { code, ...(name !== undefined && { name }), message, ...origin }
+    const entry = Object.assign(earlier ?? { since }, { condition, problem })
     this.#entries.set(key, entry)
     return entry
   }
@@ -189,11 +198,21 @@ export class Conditions {
     const isForHere = ({ source, id }: Condition): boolean =>
       source === this.#source || !(ofProcess.has(id) || thread.isOfStore)
     this.#logged = new Map(due.filter(isForHere).map((one) => [one.id, one]))
-    for (const [id, { code, message }] of this.#logged)
-      if (!before.has(id)) warn('TETRALOG_PROBLEM', `${code}: ${printable(message)}`)
-    for (const [id, { code, message, brief = message }] of before)
-      if (!this.#logged.has(id) && !this.#isClosed)
-        warn('TETRALOG_PROBLEM_ENDED', `${code} has ended. It was: ${printable(brief)}`)
+    for (const [id, one] of this.#logged)
+      if (!before.has(id)) warn('TETRALOG_PROBLEM', `${one.code}: ${printable(this.#textOf(one))}`)
+    const isUnchecked = this.known().some(stopsChecks)
+    for (const [id, one] of before) {
+      if (this.#logged.has(id) || this.#isClosed) continue
+      // A check that could not look for a problem does not show that it has ended.
+      if (isUnchecked && one.scope === 'store' && !stopsChecks(one)) this.#logged.set(id, one)
+      else
+        warn('TETRALOG_PROBLEM_ENDED', `${one.code} has ended. It was: ${printable(one.message)}`)
+    }
+  }
+
+  #textOf(condition: Condition): string {
+    const raised = [...this.#entries.values()].find((entry) => entry.condition === condition)
+    return (condition.scope === undefined && raised ? raised.problem : condition).message
   }
 }
 
@@ -208,6 +227,9 @@ export function logResolved(problem: Problem): void {
   conditions.raise(problem, problem)
   conditions.end(problem)
 }
+
+const stopsChecks = ({ code, name }: Problem): boolean =>
+  code === 'WRITER_UNREACHABLE' || (code === 'UNKNOWN' && name === 'consumers')
 
 const isSame = (one: Condition | undefined, other: Condition): boolean =>
   one?.code === other.code && one.message === other.message && one.isDue === other.isDue

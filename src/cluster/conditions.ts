@@ -30,13 +30,11 @@ export class NodeConditions {
     this.#conditions = conditions
   }
 
-  /** A dead node's report stays in the store, so it quotes no error of the program, which may have deleted data. */
   #own(): Condition[] | undefined {
     const own = this.#conditions
       .list()
       .filter(({ code, scope }) => scope !== 'store' || !NOT_REPORTED.includes(code))
       .slice(0, MAX_CONDITIONS)
-      .map(({ brief, ...one }) => ({ ...one, message: brief ?? one.message }))
     return own.length > 0 ? own : undefined
   }
 

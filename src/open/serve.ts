@@ -61,6 +61,7 @@ export interface Supervised {
 /** A thread that stops more often than this within `RESTART_WINDOW_MS` is not restarted. */
 const MAX_RESTARTS = 3
 const RESTART_WINDOW_MS = 60_000
+const GAVE_UP = 'server stopped'
 
 /**
  * Starts a server. If its thread stops unexpectedly, a new one takes over with the same port and token. For a store
@@ -93,6 +94,7 @@ export async function serve(
     unregister()
     throw error
   })
+  session.health.conditions.end(GAVE_UP)
   const { url, token } = listening
   const settings = { ...given, port: Number(/\d+$/.exec(url)), ownToken: token }
 
@@ -107,7 +109,11 @@ export async function serve(
         'TETRALOG_BUG',
         `The server stopped${givesUp ? '' : ', and starts again'}: ${error.stack}`,
       )
-      if (givesUp) throw error
+      if (givesUp) {
+        const message = `The server at ${url} has stopped, because its thread kept failing. Restart the program, or call serve() again, and report the bug.`
+        session.health.conditions.raise(GAVE_UP, { code: 'SERVER_FAILING', message })
+        throw error
+      }
       thread = startServer(context, settings, vault, logger)
     }
   }

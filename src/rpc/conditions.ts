@@ -37,43 +37,54 @@ export function shareConditions(rpc: RpcClient, conditions: Conditions): () => v
 
 /** The server's side of one connection. */
 export class ClientConditions {
+  readonly #conditions: Conditions
+  readonly #unwatch: () => void
   #ofClient: Condition[] = []
   #onChange: (() => void) | undefined
-  readonly close: () => void
+  /** Set only while the client has conditions, so that healthy clients cost the others nothing. */
+  #exclude: (() => void) | undefined
 
   constructor(conditions: Conditions, send: (conditions: readonly Condition[]) => void) {
     const sendChanged = sender(send)
     const announce = (): void => sendChanged(conditions.known().filter(({ isDue }) => isDue))
-    const unwatch = conditions.watch(announce)
-    const exclude = conditions.include({
-      list: () => this.#ofClient,
-      watch: (listener) => {
-        this.#onChange = listener
-        return () => {}
-      },
-    })
-    this.close = () => {
-      unwatch()
-      exclude()
-    }
+    this.#conditions = conditions
+    this.#unwatch = conditions.watch(announce)
+    announce()
   }
 
   /** A client can send anything, so only a bounded number of bounded texts is kept. */
   receive(given: unknown): void {
     const records = Array.isArray(given) ? given.slice(0, MAX_CONDITIONS).filter(isRecord) : []
-    if (records.length === 0 && this.#ofClient.length === 0) return
     this.#ofClient = records.flatMap((one) => checked({ ...one }) ?? [])
-    this.#onChange?.()
+    if (this.#ofClient.length === 0) {
+      this.#exclude?.()
+      this.#exclude = undefined
+    } else if (this.#exclude !== undefined) this.#onChange?.()
+    else this.#exclude = this.#conditions.include(this)
+  }
+
+  list(): Condition[] {
+    return this.#ofClient
+  }
+
+  watch(listener: () => void): () => void {
+    this.#onChange = listener
+    return () => {}
+  }
+
+  close(): void {
+    this.#unwatch()
+    this.receive([])
   }
 }
 
 function checked(given: Record<string, unknown>): Condition | undefined {
-  const [code, name, message, brief, id, source, process] = (
-    ['code', 'name', 'message', 'brief', 'id', 'source', 'process'] as const
+  const [code, name, message, id, source, process] = (
+    ['code', 'name', 'message', 'id', 'source', 'process'] as const
   ).map((key) => (typeof given[key] === 'string' ? given[key].slice(0, MAX_TEXT) : undefined))
   if (!/^[A-Z_]{1,40}$/.test(code ?? '') || !message || !id || !source || !process) return undefined
   return {
-    ...{ code: code as Condition['code'], ...(name !== undefined && { name }), message, brief },
+    ...{ code: code as Condition['code'], ...(name !== undefined && { name }), message },
     ...{ id, source, process, isDue: given.isDue === true },
     scope: given.scope === undefined ? undefined : 'process',
   }

@@ -180,14 +180,14 @@ export class RpcConnection implements Receiver {
     }
   }
 
-  /** A limited token neither learns of the store's problems, nor adds to them. */
+  /** A limited token does not learn of the store's problems, and only a token that may write adds to them. */
   #takeConditions(given: unknown): void {
     const { session, isLimited } = this.#options.context
     if (!this.isEstablished || isLimited || !this.#channel.isOpen) return
     this.#conditions ??= new ClientConditions(session.health.conditions, (conditions) =>
       this.#send(KIND.conditions, 0, conditions),
     )
-    this.#conditions.receive(given)
+    if (this.#options.right !== 'read') this.#conditions.receive(given)
   }
 
   async #handshake(

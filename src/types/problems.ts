@@ -30,7 +30,7 @@
  * - `JOURNAL_UNSAFE`: the journal's server is set up so that it can lose or expose entries.
  * - `NODE_LINK`: a node refuses another's token or certificate, so their calls go through the journal.
  * - `SERVER_FILE`: a server's token file, certificate, JWT secret or key set is missing, invalid or expired.
- * - `SERVER_FAILING`: a server cannot accept connections.
+ * - `SERVER_FAILING`: a server cannot accept connections, or has stopped.
  * - `NO_SNAPSHOT`: a fold's state cannot be saved, so every load replays its events.
  * - `FOLD_CHANGED`: a fold uses a state that another fold has saved, because its events have expired.
  * - `EVENT_UNDECRYPTABLE`: a projection or consumer has skipped an event that cannot be decrypted.

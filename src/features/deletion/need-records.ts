@@ -2,7 +2,7 @@
 // out. Its content is in its name, so it still holds if its value is lost to damage.
 
 import { invalidArgument, isStateLost } from '../../base/errors.js'
-import { Task } from '../../base/loop/task.js'
+import { longWait, Task } from '../../base/loop/task.js'
 import type { Time } from '../../base/loop/time.js'
 import { parseJson, stringifyJson } from '../../base/platform.js'
 import { oneOf, readFields } from '../../base/validate/options.js'
@@ -134,7 +134,14 @@ export class NeedRecords {
 
   #retryLater(): void {
     if (this.#retrying !== undefined) return void this.#retrying.wake(RETRY_MS)
-    const task = new Task({ keeps: 'nothing', backoff: [RETRY_MS, 60_000] })
+    const task = new Task({
+      keeps: 'nothing',
+      backoff: [RETRY_MS, 10_000],
+      waiting: longWait(
+        'The store has not recorded which events its folds need, and will try again:',
+      ),
+      listedIn: this.#session.health.conditions,
+    })
     this.#retrying = task
     void task.run(async () => {
       if (this.#session.closed) task.stop()

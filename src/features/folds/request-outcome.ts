@@ -2,14 +2,14 @@
 
 export type RequestOutcome =
   | { readonly kind: 'done' }
-  /** A timeout or a temporary obstacle, which needs no warning. */
+  /** A timeout or a temporary obstacle. */
   | { readonly kind: 'tryLater' }
-  /** The reason follows "because" in a warning, so it must not quote decrypted data. */
+  /** The reason follows "because" in a problem's message, so it must not quote decrypted data. */
   | { readonly kind: 'failed'; readonly reason: string }
 
 export const DONE: RequestOutcome = { kind: 'done' }
 export const TRY_LATER: RequestOutcome = { kind: 'tryLater' }
 
-/** A failure without a reason counts as temporary, because a warning would have nothing to say. */
+/** A failure without a reason counts as temporary, because a message would have nothing to say. */
 export const failed = (reason: string): RequestOutcome =>
   reason === '' ? TRY_LATER : { kind: 'failed', reason }

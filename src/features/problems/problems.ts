@@ -17,6 +17,8 @@ import { KeyCache } from '../encryption/key-cache.js'
 import { consumerProblems, type Searches } from './of-consumers.js'
 import { damageOf, journalProblemOf, unknown } from './of-writer.js'
 
+const UNREADABLE = ['WRITER_UNREACHABLE', 'WRITER_FAILING', 'JOURNAL_FAILING', 'DAMAGED']
+
 /** Asks another thread for the vault's problems, if this context has no vault. */
 type AskVault = () => Promise<Problem[]>
 
@@ -117,7 +119,8 @@ export async function vaultProblems(
   })
   try {
     const found = await listProblems(vault)
-    if (found.every(({ code }) => code === 'FILES_EXPOSED')) await verify?.()
+    // The keys of a vault that cannot be read would only fail to be checked.
+    if (!found.some(({ code }) => UNREADABLE.includes(code))) await verify?.()
     return found.map(({ code, message }) => {
       if (code === 'UNKNOWN') return unknown('vault', `In the vault: ${message}`)
       return code === 'FILES_EXPOSED' ? { ...failing(message), code } : failing(message)

@@ -25,7 +25,7 @@ export function reportRecordedAhead(
   conditions.raise(KEY, { code: 'RECORDED_AHEAD', message })
   // Half the limit, so that the next append does not raise the problem again.
   const timer = setInterval(() => {
-    if (recordedAt - dateNow() > (MIN_SECONDS_AHEAD / 2) * 1000) return
+    if (!conditions.isClosed && recordedAt - dateNow() > (MIN_SECONDS_AHEAD / 2) * 1000) return
     clearInterval(timer)
     conditions.end(KEY)
   }, CHECK_MS).unref()
