@@ -246,6 +246,27 @@ describe('the log of a program that never asks', () => {
     expect(await check()).toEqual([expect.stringMatching(/^DEAD_LETTERS/)])
   })
 
+  test('does not end a problem because its writer has changed', async () => {
+    shrinkTimeouts({ problemCheck: 100 })
+    const store = await memoryStore()
+    const relay = await relayTo((await served({ store })).port)
+    const client = await connected(relay.url)
+    const origin = { id: '1', source: 'another', process: 'another', isDue: true }
+    const dead = { code: 'DEAD_LETTERS', message: 'It has some.', scope: 'store' } as const
+    conditionsOf(store).hear([{ ...dead, ...origin }])
+    await vi.waitUntil(() => conditionsOf(client).known().length > 0, LONG)
+    const noted = vi.spyOn(conditionsOf(client), 'noteNewWriter')
+    relay.reset()
+    await client.append(PLACED)
+    expect(noted).toHaveBeenCalled()
+    const ends = await warningsOf('TETRALOG_PROBLEM_ENDED', () => {
+      conditionsOf(client).noteNewWriter()
+      conditionsOf(client).hear([])
+    })
+    expect(ends).toEqual([])
+    expect(await nextWarning('TETRALOG_PROBLEM_ENDED')).toMatch(/^DEAD_LETTERS/)
+  })
+
   test("has another process's problem, and its end", async () => {
     shrinkTimeouts({ problemCheck: 10 })
     const store = await memoryStore()

@@ -12,6 +12,7 @@ import {
   setTimeout,
 } from './platform.js'
 import { printable } from './printable.js'
+import { TIMEOUTS } from './timeouts.js'
 import { warn } from './warnings.js'
 
 export interface Finding extends Problem {
@@ -68,6 +69,8 @@ export class Conditions {
   readonly #listeners = new Set<() => void>()
   #isNotifying = false
   #isClosed = false
+  /** Set while a new writer may not have found the problems of its predecessor yet. */
+  #settling: NodeJS.Timeout | undefined
 
   get source(): string {
     this.#source ??= randomUUID()
@@ -138,6 +141,16 @@ export class Conditions {
     this.#changed()
   }
 
+  /** Drops what this process has found while it had no writer, and logs no end until the checks have had time to repeat. */
+  noteNewWriter(): void {
+    clearTimeout(this.#settling)
+    this.#settling = setTimeout(() => {
+      this.#settling = undefined
+      this.#changed()
+    }, 3 * TIMEOUTS.problemCheck).unref()
+    this.noteFindings('process', [], 0)
+  }
+
   /** The conditions that were raised here, or in an included part. */
   list(): Condition[] {
     const own = [...this.#entries.values()].map(({ condition }) => condition)
@@ -162,6 +175,7 @@ export class Conditions {
   /** From now on no end is logged, because closing a store ends its conditions without resolving them. */
   close(): void {
     this.#isClosed = true
+    clearTimeout(this.#settling)
     for (const { timer } of this.#entries.values()) clearTimeout(timer)
   }
 
@@ -200,11 +214,14 @@ export class Conditions {
     this.#logged = new Map(due.filter(isForHere).map((one) => [one.id, one]))
     for (const [id, one] of this.#logged)
       if (!before.has(id)) warn('TETRALOG_PROBLEM', `${one.code}: ${printable(this.#textOf(one))}`)
-    const isUnchecked = this.known().some(stopsChecks)
+    const isStopped = this.known().some(stopsChecks)
     for (const [id, one] of before) {
       if (this.#logged.has(id) || this.#isClosed) continue
       // A check that could not look for a problem does not show that it has ended.
-      if (isUnchecked && one.scope === 'store' && !stopsChecks(one)) this.#logged.set(id, one)
+      const isUnchecked = this.#settling
+        ? one.scope !== undefined
+        : isStopped && one.scope === 'store'
+      if (isUnchecked && !stopsChecks(one)) this.#logged.set(id, one)
       else
         warn('TETRALOG_PROBLEM_ENDED', `${one.code} has ended. It was: ${printable(one.message)}`)
     }

@@ -25,6 +25,7 @@ export function shareConditions(rpc: RpcClient, conditions: Conditions): () => v
   const share = (): void => {
     if (!rpc.isConnected || rpc.peer.isLimited) return
     if (peer !== rpc.peer) send = sender((list) => rpc.sendConditions(list))
+    if (peer !== rpc.peer && peer !== undefined) conditions.noteNewWriter()
     peer = rpc.peer
     // By the time that the writer could learn of this one, it has ended.
     send(conditions.list().filter(({ code }) => code !== 'WRITER_UNREACHABLE'))
