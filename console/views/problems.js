@@ -12,39 +12,53 @@ import { keepFresh } from '../fresh.js'
 export const isOfConsumer = ({ code }) => /^(CONSUMER|PROJECTION)_/.test(code)
 
 /**
- * The server's messages are written for programs. Where the console has buttons for the remedy, it names those instead.
- * @param {string} name
+ * The server's messages are written for programs. Where the console has a page for the matter, it uses that page's words.
+ * @param {Problem} problem
  */
-const parkedAdvice = (name) =>
-  `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
+function adviceOn({ code, message, name = '' }) {
+  if (code === 'DEAD_LETTERS')
+    return `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
+  if (code === 'CONSUMER_STOPPED')
+    return `The consumer '${name}' is not running, and events are waiting for it. Start its program. If it is no longer needed, remove it with the option --delete of the command 'tetralog consumers'.`
+  return message
+}
 
-/** @param {Problem} problem */
-function notice(problem) {
-  const { code, message, name = '' } = problem
-  const isParked = code === 'DEAD_LETTERS'
-  const hasLink = isParked || isOfConsumer(problem)
+/**
+ * @param {Problem} problem
+ * @param {string[]} consumers The names of the consumers, which tell their holds from those of folds.
+ */
+function notice(problem, consumers) {
+  const { code, name = '' } = problem
+  const isHeld = code === 'RETENTION_HELD' && consumers.includes(name)
+  const hasLink = code === 'DEAD_LETTERS' || isHeld || isOfConsumer(problem)
   const tone = code === 'UNKNOWN' ? '' : hasLink ? 'warning' : 'bad'
   const link = hasLink && [' ', h('a', { href: to('consumers') }, 'Show the consumers')]
-  return h('p', { class: `notice ${tone}` }, visible(isParked ? parkedAdvice(name) : message), link)
+  return h('p', { class: `notice ${tone}` }, visible(adviceOn(problem)), link)
 }
 
 /**
  * Passes on the list after each poll. No view waits for it, because a part of the store that does not answer delays it
  * for seconds.
- * @param {(problems: Problem[]) => void} show
+ * @param {(problems: Problem[], signal: AbortSignal) => unknown} show
  * @param {AbortSignal} signal
  */
 export function watchProblems(show, signal) {
-  const read = async (/** @type {AbortSignal} */ signal) => show(await getJson('problems', signal))
+  const read = async (/** @type {AbortSignal} */ signal) =>
+    void (await show(await getJson('problems', signal), signal))
   keepFresh('the store’s problems', read, signal)()
 }
 
 /** @param {AbortSignal} signal */
 export function problemList(signal) {
   const place = h('div', { class: 'stack' })
-  watchProblems(
-    showing(place, (/** @type {Problem[]} */ problems) => problems.map(notice)),
-    signal,
+  const show = showing(place, (/** @type {[Problem[], string[]]} */ [problems, consumers]) =>
+    problems.map((one) => notice(one, consumers)),
   )
+  watchProblems(async (problems, signal) => {
+    const isHeld = problems.some(({ code }) => code === 'RETENTION_HELD')
+    /** @type {{ name: string }[]} */
+    const consumers = isHeld ? await getJson('consumers', signal).catch(() => []) : []
+    show([problems, consumers.map(({ name }) => name)])
+  }, signal)
   return place
 }
