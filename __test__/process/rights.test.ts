@@ -1,5 +1,13 @@
 // Owner, group and mode of what is written, by whoever and with whatever umask.
-import { chmodSync, chownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { dirname, join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { generateKey, Store, type StoreOptions } from '../../index.js'
@@ -214,6 +222,24 @@ describe.runIf(process.getuid?.() === 0)('as root', () => {
     await (await openStore(join(data, 'store'), { bucket })).close()
     await Store.restore(bucket, join(data, 'deeper/restored'))
     expect(all(owner)).toEqual([SERVICE])
+  })
+
+  test("another user's repair names a file that the owner cannot write", {
+    tags: 'slow',
+  }, async () => {
+    await use()
+    const other = SERVICE - 1
+    rmSync(join(data, 'MANIFEST'))
+    all((path) => {
+      chownSync(path, path === data ? SERVICE : other, other)
+      return 0
+    })
+    chmodSync(data, 0o770)
+    const { stdout, stderr } = await run(
+      `process.setgid(${other}); process.setuid(${other})
+       console.log((await Store.repair(${JSON.stringify(data)})).foreignFile)`,
+    )
+    expect([stdout.startsWith(`${data}/`), stderr]).toEqual([true, ''])
   })
 
   test('an export that replaces a file keeps its owner', async () => {

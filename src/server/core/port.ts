@@ -18,6 +18,7 @@ import { clearTimeout, setTimeout } from '../../base/platform.js'
 import { ServerConnection } from './connection.js'
 import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
+import { watchOpenFiles } from './open-files.js'
 import { HttpError, refuseSocket } from './problem.js'
 
 /** Handles the requests, WebSockets and HTTP/2 streams that arrive on a port. */
@@ -62,6 +63,7 @@ export class Port {
   readonly #http2
   #surplus = 0
   #onEmpty = ignore
+  #stopWatching: (() => void) | undefined
 
   constructor(
     responder: Responder,
@@ -151,6 +153,7 @@ export class Port {
       try {
         const bound = await this.#bind(host ?? '127.0.0.1', port)
         if (host === undefined) await this.#bind('::1', bound).catch(unlessWithoutIpv6)
+        this.#stopWatching ??= watchOpenFiles(this.#conditions)
         return bound
       } catch (error) {
         for (const listener of this.#listeners.splice(0)) listener.close()
@@ -162,6 +165,8 @@ export class Port {
 
   /** Stops listening, and resolves when all connections have closed. Those that take too long are destroyed. */
   async close(): Promise<void> {
+    this.#stopWatching?.()
+    this.#conditions.end(this)
     for (const listener of this.#listeners.splice(0)) listener.close()
     if (this.#connections.size === 0) return
     const cutAll = (sparesHttp2: boolean): void => {
