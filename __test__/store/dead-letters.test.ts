@@ -136,6 +136,11 @@ test.each<[string, unknown, string | RegExp]>([
   ],
   ['class, if it has nothing else', new RangeError(), 'RangeError'],
   ['message once', circular, 'again'],
+  [
+    'message, if its cause throws',
+    Object.defineProperty(new Error('No.'), 'cause', { get: () => expect.fail() }),
+    'No.',
+  ],
 ])("a dead letter has the error's %s", async (_, error, reason) => {
   const store = await openStore(temporaryFolder())
   await store.append(mail('a'))
