@@ -33,7 +33,8 @@ const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-ef
   loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
   erasing-states redacting-tags undoing indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
   encrypted-retention personal declarations clear-data changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order
-  holds projection-deletions saved-errors sql-replays undecryptable removal-warnings up-to used-ids import-old-shapes fold-mistakes trusted-states hidden-fields missing-fields problems dead-letters`
+  holds projection-deletions saved-errors sql-replays undecryptable removal-warnings up-to used-ids import-old-shapes fold-mistakes trusted-states hidden-fields missing-fields problems dead-letters
+  lasting-problems`
 const OVER_RPC = {
   shared: `${WRITING_TESTS} erasing waking`,
   connected: `${WRITING_TESTS} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query

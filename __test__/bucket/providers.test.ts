@@ -1,7 +1,7 @@
 // A store works with what a server offers, or refuses it on the first day. It also spares the server needless requests.
 import { setTimeout } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { generateKey, Store } from '../../index.js'
 import { bucketUrlOf } from '../../src/bucket/backends/s3.js'
 import { greatestLease, HeldLease } from '../../src/bucket/lease.js'
 import { checkLocation, type S3Location } from '../../src/bucket/location.js'
@@ -62,6 +62,19 @@ test('a purge says that old versions remain', { tags: 'slow' }, async () => {
   await store.append(EVENT)
   await store.delete('e')
   expect(await store.compact({ purgeBucket: true })).toMatchObject({ bucketKeepsVersions: true })
+})
+
+test("an erasure says that old versions of the vault's objects remain", {
+  tags: 'slow',
+}, async () => {
+  const { bucket } = await startProvider({ isVersioned: true })
+  const vault = await openStore(temporaryFolder(), { bucket })
+  const personal = { registered: { subject: 'entity' } } as const
+  const store = await openStore(temporaryFolder(), {
+    encryption: { keys: generateKey(), vault, personal },
+  } as never)
+  await store.append({ entity: 'ada', fact: 'registered', payload: { name: 'Ada' } })
+  expect(await store.erase('ada')).toEqual({ keys: 1, complete: true, bucketKeepsVersions: true })
 })
 
 test('addressing=virtual puts the bucket into the host name', () => {

@@ -33,7 +33,7 @@ const TABLE: Record<Permission, string> = {
     readEncryptedRanges readUnpurged readSetAside journalUntil copiesUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone`,
+    noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone noteErasureOutcome`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage`,
 }

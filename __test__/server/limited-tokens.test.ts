@@ -119,7 +119,7 @@ const RPC_DENIED =
   deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer revealErrors readClock
   forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
-  readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone purgeValues
+  readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone noteErasureOutcome purgeValues
   setSchemaFacts noteCheckedSchemas recordConversions forgetConversions
   releaseHold declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
+import { collectGarbage } from '../helpers/garbage.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -117,6 +118,7 @@ describe.each([
     await using projection = store.project(sum, {})
     await warnsOnce(() => projection.upTo())
     expect(await store.problems()).toMatchObject([{ code: 'EVENT_UNDECRYPTABLE' }])
+    collectGarbage()
     await store.delete('bad')
     await eventually(async () => expect(await store.problems()).toEqual([]))
   })

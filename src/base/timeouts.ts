@@ -40,6 +40,8 @@ export const TIMEOUTS = {
   problems: 5000,
   /** The time between two checks for problems, and how long one that they find must last to be logged. */
   problemCheck: 5000,
+  /** The longest pause before failed work is tried again, if its problem is listed until then. */
+  listedRetry: 30_000,
   /** A handler that has been running for this long is a problem. */
   hungHandler: 60_000,
   /** The shortest time that a bucket's module gets to load. */

@@ -15,7 +15,7 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { isTemporary, longWait, Task } from '../base/loop/task.js'
 import { within } from '../base/loop/time.js'
 import { now } from '../base/platform.js'
-import { noteAbortedWrite } from '../base/stalled-writes.js'
+import { noteAbortedWait } from '../base/stalled-calls.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { oneOf } from '../base/validate/options.js'
 import type { DeliveryDurability, Receipt } from '../types/index.js'
@@ -155,7 +155,7 @@ export class BucketDurability {
       const since = now()
       await Promise.resolve(unlessAborted(this.confirm(position), signal)).catch(
         (error: unknown) => {
-          if (signal?.aborted) noteAbortedWrite(signal, since)
+          if (signal?.aborted) noteAbortedWait(signal, since)
           if (position === undefined) throw error
           throw signal?.aborted ? appendAborted(signal.reason, 'unknown') : storedLocally(error)
         },

@@ -27,6 +27,7 @@ import * as bindingCalls from '../features/encryption/calls.js'
 import * as declarationCalls from '../features/encryption/declaration-calls.js'
 import { ENVELOPE_BOUND, envelopeBoundHere } from '../features/encryption/envelope-bound.js'
 import * as copies from '../features/encryption/expiring-copies.js'
+import * as erasures from '../features/encryption/incomplete-erasures.js'
 import * as leftovers from '../features/encryption/leftovers.js'
 import * as tableCalls from '../features/external-projections/calls.js'
 import { readChanges } from '../features/external-projections/changes.js'
@@ -172,7 +173,11 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   // The server answers this for limited tokens. Other callers have no limits to check.
   handle(bindingCalls.CHECK_ERASURE, async () => {}),
   handle(bindingCalls.BIND_VAULT, bindVault),
-  handle(bindingCalls.ACCEPT_VAULT, replaceBinding),
+  handle(bindingCalls.ACCEPT_VAULT, async (context, change) => {
+    const binding = await replaceBinding(context, change)
+    await erasures.forgetIncompleteErasures(context)
+    return binding
+  }),
 
   handle(declarationCalls.DECLARE_PERSONAL, ({ declaration }, request) =>
     declaration.declare(request),
@@ -195,6 +200,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
   handle(copies.NOTE_PLAINTEXT_GONE, copies.notePlaintextGoneHere),
   handle(copies.COPIES_UNTIL, copies.copiesUntilHere),
+  handle(erasures.NOTE_ERASURE_OUTCOME, erasures.noteOutcomeHere),
 
   handleOnce(schemaCalls.SET_SCHEMA_FACTS, setSchemaFacts),
   handle(schemaCalls.NOTE_CHECKED_SCHEMAS, noteCheckedSchemas),

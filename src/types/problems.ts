@@ -12,6 +12,7 @@
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale, or cannot write to it.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
  * - `VAULT_FAILING`: the vault has one of these problems or is not the store's, or a process lacks its master key.
+ * - `ERASURE_INCOMPLETE`: the last `erase()` of some subjects has returned reasons that do not end by themselves.
  * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
  * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, a handler has been
  *   running for over a minute, or a failing event holds up all its others.
@@ -47,6 +48,7 @@ export type ProblemCode =
   | 'JOURNAL_FAILING'
   | 'JOURNAL_NEEDS_BACKUP'
   | 'VAULT_FAILING'
+  | 'ERASURE_INCOMPLETE'
   | 'CONSUMER_STOPPED'
   | 'CONSUMER_FAILING'
   | 'CONSUMER_PAUSED'

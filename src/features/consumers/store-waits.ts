@@ -5,7 +5,7 @@ import { fromData, isLogReplaced } from '../../base/error-data.js'
 import { TetralogError } from '../../base/errors.js'
 import { isPermanent } from '../../base/handler-errors.js'
 import { impersonalSummary } from '../../base/impersonal.js'
-import { hasEndedStalledWrite } from '../../base/stalled-writes.js'
+import { hasEndedStalledCall } from '../../base/stalled-calls.js'
 import type { Session } from '../../log/read/session.js'
 import type { Deferral } from './run/retries.js'
 import type { StoreWait } from './state/key.js'
@@ -43,7 +43,7 @@ function willPass(error: TetralogError): boolean {
 
 /**
  * Returns the passing error of the store that an error is, or wraps. A `PermanentError` rules out any further delivery.
- * A handler may give up before the store does. So a timeout counts if it has ended a stalled write, and with a `session`,
+ * A handler may give up before the store does. So a timeout counts if it has ended a stalled call, and with a `session`,
  * also during an outage.
  */
 export function passingErrorIn(thrown: unknown, session?: Session): TetralogError | undefined {
@@ -53,8 +53,7 @@ export function passingErrorIn(thrown: unknown, session?: Session): TetralogErro
     const own = causes.find((one) => one instanceof TetralogError && willPass(one))
     if (own !== undefined) return own as TetralogError
     const timeout = causes.find(isTimeout)
-    if (timeout && hasEndedStalledWrite(timeout))
-      return timedOut('it waited for the store to write.')
+    if (timeout && hasEndedStalledCall(timeout)) return timedOut('it waited for the store.')
     return timeout && session && outageOf(session)
   }
   const all = thrown instanceof AggregateError ? [...thrown.errors].map(passingIn) : []

@@ -15,6 +15,7 @@ import { checkSubject, encryptionMissing } from '../../log/personal/codec/envelo
 import type { Erased, NewEvent, Receipt } from '../../types/index.js'
 import { CHECK_ERASURE, MAX_CHECKED } from './calls.js'
 import { proveErasure } from './erasure-proof.js'
+import { recordOutcome } from './incomplete-erasures.js'
 import { KeyCache } from './key-cache.js'
 import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
 import { inVault } from './vault.js'
@@ -66,15 +67,14 @@ export async function erase(
     // replaces any snapshot that stays.
     await removeErasedSnapshots(store, subjects).catch(() => {})
     const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
+    const erasure = { subjects: listed, unknown, position, markKnown, receipt }
+    const proof = await proveErasure(store, cache.gate, erasure)
+    // The caller must get the result even if the store cannot record it, as when it is read-only.
+    if (!store.isLimited)
+      await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})
     return {
       keys,
-      ...(await proveErasure(store, cache.gate, {
-        subjects: listed,
-        unknown,
-        position,
-        markKnown,
-        receipt,
-      })),
+      ...proof,
       ...(receipt && { receipt }),
       ...(lostStates.length > 0 && { lostStates }),
     }

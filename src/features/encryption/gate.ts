@@ -114,7 +114,7 @@ export class VaultGate {
    */
   async forDestroying(
     call: string,
-  ): Promise<Pick<Vault, 'markErased' | 'markKnown' | 'destroyKeys' | 'rewrap'>> {
+  ): Promise<Pick<Vault, 'markErased' | 'markKnown' | 'firstMarks' | 'destroyKeys' | 'rewrap'>> {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())
     if (this.store.info.readOnly) {

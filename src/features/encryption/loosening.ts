@@ -2,8 +2,9 @@
 // that was encrypted so far. Only the stored events can tell which. While the store opens, only the newest events are
 // read. If there are more, or a read fails, the name is recorded as *unchecked*, and all events are read in the
 // background.
-import { invalidArgument } from '../../base/errors.js'
-import { isTemporary, Task } from '../../base/loop/task.js'
+import { hasCode, invalidArgument } from '../../base/errors.js'
+import { backoffMs, isTemporary, Task } from '../../base/loop/task.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import type {
@@ -134,7 +135,12 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
     'The stored events could not be checked for a field that is new in except, so filters on it wait or are refused. It will try again:'
   const task = new Task({
     keeps: 'nothing',
-    backoff: [1000, 600_000],
+    backoff: [1000, TIMEOUTS.listedRetry],
+    // An attempt may read the whole log, and a missing key or damage ends only with a restart.
+    onFailure: ({ error, failures }) =>
+      hasCode(error, 'ERR_CORRUPT') || (hasCode(error, 'ERR_KEY') && !isTemporary(error))
+        ? backoffMs(failures, [1000, 600_000])
+        : undefined,
     waiting: { text },
     listedIn: session.health.conditions,
   })
@@ -169,7 +175,7 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
   declarations.watch(() => {
     // Another process may have finished first.
     if (current !== undefined && !isUnchecked(current.one)) current.reading.abort()
-    if (declarations.history.unchecked.length > 0) task.wake()
+    if (declarations.history.unchecked.length > 0 || task.problem !== undefined) task.wake()
   })
   declarations.checker = 'self'
   void task.run(checkAll)

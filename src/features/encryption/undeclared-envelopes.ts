@@ -3,6 +3,7 @@
 
 import { invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import { ENVELOPE_MEMBER, JSON_ENVELOPE_TYPE } from '../../log/personal/codec/envelope.js'
@@ -41,7 +42,7 @@ export async function surveyUndeclared({ session, queue, writer }: StoreContext)
     'The store has not recorded which facts have encrypted events, so filters may miss them. It will try again:'
   const task = new Task({
     keeps: 'nothing',
-    backoff: [1000, 600_000],
+    backoff: [1000, TIMEOUTS.listedRetry],
     waiting: { text },
     listedIn: session.health.conditions,
   })

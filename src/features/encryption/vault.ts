@@ -218,6 +218,15 @@ export class Vault {
     return position
   }
 
+  /** Returns the position at which each of these subjects was first marked as erased. */
+  async firstMarks(subjects: readonly string[]): Promise<number[]> {
+    const first = new Map<string, number>()
+    const marks = [{ entity: subjects.map((exact) => ({ exact })), fact: [ERASED] }]
+    for await (const { entity, position } of new LogQuery(this.store.session, marks, {}))
+      if (!first.has(entity)) first.set(entity, position)
+    return [...first.values()]
+  }
+
   /** Records that erased subjects which never had a key are not mistyped, by marking them a second time. */
   async markKnown(subjects: readonly string[]): Promise<void> {
     for (const part of inParts(subjects))

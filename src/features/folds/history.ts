@@ -1,7 +1,7 @@
 // Finds the newest valid snapshots, which is the part of a load that needs no fold. A server can therefore do it for
 // its clients, and send the events that follow in the same response.
 
-import { unlessAborted } from '../../base/loop/abort.js'
+import { unlessReadAborted } from '../../base/stalled-calls.js'
 import type { StoreContext } from '../../log/context.js'
 import { decodeHead, type StateKey } from '../../log/state/saved-states.js'
 import { isOutdated, type SnapshotOrigin } from '../snapshots/outdated.js'
@@ -32,7 +32,7 @@ export async function findStates(
 ): Promise<(ValidSnapshot | null)[]> {
   const found: (ValidSnapshot | null)[] = []
   const isValid = async (origin: SnapshotOrigin): Promise<boolean> =>
-    !(await unlessAborted(isOutdated(session, origin, input.entity), signal)) &&
+    !(await unlessReadAborted(session, isOutdated(session, origin, input.entity), signal)) &&
     (asOf === undefined || (await input.isWithin(origin.version, asOf)))
   for (const { key, recent, mayBeSaved } of wanted) {
     let best: ValidSnapshot | null =

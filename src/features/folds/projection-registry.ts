@@ -35,6 +35,8 @@ import { DAY_MS, type ProjectionRecord, type StateRecord, StateRecords } from '.
 
 const POLL_MS = 10
 const RECORD_TIMEOUT_MS = 500
+/** How long `problems()` waits for the position of a projection that holds events. */
+const REPORT_MS = 200
 
 export class ProjectionRegistry {
   readonly records: StateRecords
@@ -318,7 +320,9 @@ export class ProjectionRegistry {
         position: lacking.position,
         isDeadline: step.isDeadline,
       })
-      if (outcome.kind !== 'done') await spare(step, filters, hasBegun ? projection.position : -1)
+      if (outcome.kind === 'done') continue
+      await spare(step, filters, hasBegun ? projection.position : -1)
+      this.#reportBehind(step, projection, lacking.position)
     }
     const outcomes = new Map<StateKey, RequestOutcome>()
     const lackingIn = async (key: StateKey) => {
@@ -342,7 +346,25 @@ export class ProjectionRegistry {
       const outcome = outcomes.get(key)
       if (outcome?.kind === 'failed')
         this.#report(step, key, record, outcome.reason, lacking.position)
+      else if (outcome?.kind === 'tryLater' && this.#keepsPuttingOff(key))
+        this.#report(step, key, record, 'it does not answer, or is still busy', lacking.position)
     }
+  }
+
+  #keepsPuttingOff(key: StateKey): boolean {
+    return [...this.#running].some((one) => one.key === key && one.keepsPuttingOff)
+  }
+
+  /** Reports a running projection that has not applied the events up to a position. */
+  #reportBehind(step: ExpiryStep, projection: RunningProjection, position: number): void {
+    const reason =
+      'a running projection has not applied them. Its process may be frozen, or it may wait for a bucket or a vault. Resolve that, or close the projection.'
+    const isBehind = () => this.#running.has(projection) && projection.position < position
+    const isCurrent = async () => {
+      if (isBehind()) await within(REPORT_MS, projection.ask({ to: 'report' }), undefined)
+      return isBehind()
+    }
+    step.report({ name: 'running-projection', reason, isCurrent })
   }
 
   #report(

@@ -2,6 +2,7 @@
 // progress by sending requests.
 
 import { within } from '../../base/loop/time.js'
+import { now } from '../../base/platform.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { checkStoredFilters } from '../../log/read/filter.js'
@@ -17,6 +18,9 @@ export class RunningProjection {
   /** The position that the projection reported in its last reply. */
   position = -1
   hasBegun = false
+  /** Whether it has put off the requests of retention rules for a long time. */
+  keepsPuttingOff = false
+  #putsOffSince: number | undefined
   readonly #call: Call<ProjectionRequest, ProjectionReply>
 
   constructor(
@@ -33,9 +37,16 @@ export class RunningProjection {
   async ask(request: ProjectionRequest): Promise<RequestOutcome> {
     const asked = within(TIMEOUTS.projectionReply, this.#call.ask?.(request), undefined)
     const answer = await asked.catch(() => undefined)
+    if (request.to === 'keep') this.#noteOutcome(answer?.outcome ?? TRY_LATER)
     if (answer === undefined) return TRY_LATER
     this.position = answer.position
     this.hasBegun = answer.hasBegun
     return answer.outcome
+  }
+
+  #noteOutcome({ kind }: RequestOutcome): void {
+    const since = kind === 'tryLater' ? (this.#putsOffSince ?? now()) : undefined
+    this.#putsOffSince = since
+    this.keepsPuttingOff = since !== undefined && now() - since >= TIMEOUTS.projectionCatchUp
   }
 }

@@ -10,6 +10,7 @@ import { verify } from '../../log/read/verify.js'
 import type { Call } from '../../log/writer.js'
 import type { Damage, Problem } from '../../types/index.js'
 import { readBinding } from '../encryption/binding-record.js'
+import { incompleteErasures } from '../encryption/incomplete-erasures.js'
 import { exposedFilesOf } from './of-files.js'
 
 export const unknown = (name: string, message: string): Problem => ({
@@ -34,9 +35,10 @@ export async function writerReport(
     isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
     isReadOnly ? [] : unusedBucketOf(context),
     ofCluster,
-    // If the binding to the vault cannot be read, the store is damaged, which `damageOf()` reports.
+    // If the binding to the vault or an erasure's record cannot be read, the store is damaged, which `damageOf()` reports.
     readBinding(context).catch(() => undefined),
   ])
+  const ofErasures = binding ? await incompleteErasures(context).catch(() => []) : []
   const problems = [
     ...damageOf(context),
     ...ofDisk,
@@ -44,6 +46,7 @@ export async function writerReport(
     ...journalProblemOf(context),
     ...ofJournal,
     ...ofBucket,
+    ...ofErasures,
   ]
   // What the writer's last check has found in the store is older than this report.
   const own = context.session.health.conditions

@@ -9,7 +9,9 @@ import { closed, fromNative, invalidArgument } from '../../base/errors.js'
 import { offAbort, onAbort } from '../../base/loop/abort.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import { NotAwaited } from '../../base/not-awaited.js'
+import { now } from '../../base/platform.js'
 import { rejectTraced } from '../../base/rejection.js'
+import { noteAbortedWait, readsFromAfar } from '../../base/stalled-calls.js'
 import { channels, TracedRead } from '../../base/telemetry.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { EngineRead } from '../../native/binding.js'
@@ -73,8 +75,13 @@ export class Cursor<T> implements WaitingRead {
   #ended = false
   readonly #traced: TracedRead | undefined
 
+  /** When the current wait began. It is noted only for a read that has a signal. */
+  #waitsSince = 0
+
   readonly #onAbort = (): void => {
-    this.fail(this.#request.signal?.reason)
+    const { session, signal } = this.#request
+    if (signal && readsFromAfar(session)) noteAbortedWait(signal, this.#waitsSince)
+    this.fail(signal?.reason)
   }
 
   constructor(request: ReadRequest<T>, limit: number | undefined = request.limit) {
@@ -404,6 +411,7 @@ export class Cursor<T> implements WaitingRead {
       const waiter = resolve as Resolve
       this.#waiter = waiter
       this.#request.session.wait(this)
+      if (this.#request.signal !== undefined) this.#waitsSince = now()
       onAbort(this.#request.signal, this.#onAbort)
       answer.then(
         (value) => {

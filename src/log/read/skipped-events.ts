@@ -29,13 +29,14 @@ export class SkippedEvents {
 function listUntilGone(session: Session, first: number): void {
   const { conditions } = session.health
   const positions = new Set([first])
+  // As the condition's key, the task lives as long as the store.
+  const task = new Task({ keeps: 'nothing', backoff: [CHECK_MS, CHECK_MS] })
   const raise = (position: number): void => {
     const message = `A projection or consumer has skipped the event at position ${position}, which cannot be decrypted: it was changed, copied from another entity or fact, or made with another vault. Delete it. The next such event is then listed, if there is one.`
-    conditions.raise(positions, { code: 'EVENT_UNDECRYPTABLE', message })
+    conditions.raise(task, { code: 'EVENT_UNDECRYPTABLE', message })
   }
   listed.set(session, positions)
   raise(first)
-  const task = new Task({ keeps: 'nothing', backoff: [CHECK_MS, CHECK_MS] })
   void task.run(async () => {
     if (session.closed) task.stop()
     for (const position of task.isStopped ? [] : positions) {
@@ -47,7 +48,7 @@ function listUntilGone(session: Session, first: number): void {
       positions.delete(position)
     }
     listed.delete(session)
-    if (!task.isStopped) conditions.end(positions)
+    if (!task.isStopped) conditions.end(task)
     task.stop()
     return CHECK_MS
   }, CHECK_MS)

@@ -5,7 +5,7 @@ import { ABORT_GRACE_MS, commandAborted } from '../../../base/command-aborted.js
 import { offAbort, onAbort } from '../../../base/loop/abort.js'
 import { systemTime, type Timer } from '../../../base/loop/time.js'
 import { now } from '../../../base/platform.js'
-import { noteAbortedWrite } from '../../../base/stalled-writes.js'
+import { noteAbortedWait } from '../../../base/stalled-calls.js'
 import type { DecisionAppend } from './decision-append.js'
 
 /** Runs the wait for the bucket with a signal that is aborted one second after the command's. */
@@ -40,12 +40,12 @@ export function withAbortGrace<S, T>(append: DecisionAppend<S>, outcome: Promise
     const withdraw = (awaitsSent: boolean): boolean =>
       append.pending === undefined || queue.withdraw(append.pending, awaitsSent)
     const abandon = (): void => {
-      noteAbortedWrite(signal, since)
+      noteAbortedWait(signal, since)
       if (withdraw(false)) reject(signal.reason)
       else reject(commandAborted(signal.reason, append.isStored || 'unknown'))
     }
     const abort = (): void => {
-      noteAbortedWrite(signal, since)
+      noteAbortedWait(signal, since)
       if (withdraw(true)) reject(signal.reason)
       else timer = systemTime.after(ABORT_GRACE_MS, abandon)
     }

@@ -1,0 +1,52 @@
+// Lists a problem that a load has found with some states of a fold, until it is true of none of them any more.
+
+import { Task } from '../../base/loop/task.js'
+import { TIMEOUTS } from '../../base/timeouts.js'
+import type { Session } from '../../log/read/session.js'
+import type { StateKey } from '../../log/state/saved-states.js'
+import type { Problem } from '../../types/index.js'
+
+/** How many states are watched for one problem. */
+const MAX_STATES = 100
+
+interface Watch {
+  readonly task: Task
+  readonly states: Map<StateKey, () => Promise<boolean>>
+}
+
+const watches = new WeakMap<Session, Map<string, Watch>>()
+
+export function listWhile(
+  session: Session,
+  problem: Problem,
+  key: StateKey,
+  isCurrent: () => Promise<boolean>,
+): void {
+  if (session.closed) return
+  const all = watches.get(session) ?? new Map<string, Watch>()
+  watches.set(session, all)
+  const id = `${problem.code} ${problem.name}`
+  const watch = all.get(id) ?? startWatch(session, () => all.delete(id))
+  all.set(id, watch)
+  if (watch.states.size < MAX_STATES || watch.states.has(key)) watch.states.set(key, isCurrent)
+  session.health.conditions.raise(watch, problem)
+}
+
+function startWatch(session: Session, onEnd: () => void): Watch {
+  const ms = TIMEOUTS.problemCheck
+  const watch: Watch = {
+    task: new Task({ keeps: 'nothing', backoff: [ms, ms] }),
+    states: new Map(),
+  }
+  void watch.task.run(async () => {
+    for (const [key, isCurrent] of session.closed ? [] : watch.states) {
+      if ((await isCurrent()) || watch.states.get(key) !== isCurrent) return ms
+      watch.states.delete(key)
+    }
+    onEnd()
+    session.health.conditions.end(watch)
+    watch.task.stop()
+    return ms
+  }, ms)
+  return watch
+}
