@@ -1,6 +1,7 @@
 //! Decides whether two JSON texts are the same value. White space, the order of members, escapes and
 //! the spelling of numbers do not count, because they change when a value passes through another program.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::decimal::Decimal;
@@ -16,68 +17,104 @@ pub(crate) fn is_same_value(one: &[u8], other: &[u8]) -> bool {
     one == other || canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }
 
+/// An array or object whose end has not been read yet.
+enum Open<'a> {
+    Array(Vec<u8>),
+    /// The members so far, and the name of the one that is being read.
+    Object(BTreeMap<Cow<'a, [u8]>, Vec<u8>>, Cow<'a, [u8]>),
+}
+
+impl<'a> Open<'a> {
+    fn add(&mut self, value: Vec<u8>) {
+        match self {
+            Self::Array(out) => out.extend(value),
+            // The last of several members with a name counts, as in `JSON.parse`.
+            Self::Object(members, name) => drop(members.insert(std::mem::take(name), value)),
+        }
+    }
+
+    /// Reads up to the next value inside, and returns whether there is one.
+    fn advance(&mut self, scanner: &mut Scanner<'a>) -> Option<bool> {
+        match self {
+            Self::Array(out) => scanner.has_next(b']', out.len() == 1),
+            Self::Object(members, name) => {
+                let has_next = scanner.has_next(b'}', members.is_empty())?;
+                if has_next {
+                    *name = scanner.key()?.decoded();
+                }
+                Some(has_next)
+            }
+        }
+    }
+
+    fn end(self) -> Vec<u8> {
+        match self {
+            Self::Array(mut out) => {
+                out.push(b']');
+                out
+            }
+            Self::Object(members, _) => {
+                let mut out = vec![b'{'];
+                for (name, value) in members {
+                    out.extend(marked(b'"', &name));
+                    out.extend(value);
+                }
+                out.push(b'}');
+                out
+            }
+        }
+    }
+}
+
+/// Returns a form that no other value has, and that is no prefix of another's. It keeps a stack of its own, because
+/// recursion would exhaust the thread's.
 fn canonical(json: &[u8]) -> Option<Vec<u8>> {
     std::str::from_utf8(json).ok()?;
-    let (mut scanner, mut out) = (Scanner::new(json), Vec::new());
-    write_value(&mut scanner, 0, &mut out)?;
-    scanner.is_at_end().then_some(out)
-}
-
-/// Writes the next value in a form that no other value has, and that is no prefix of another's.
-fn write_value(scanner: &mut Scanner<'_>, depth: usize, out: &mut Vec<u8>) -> Option<()> {
-    let start = out.len();
-    match scanner.begin()? {
-        Token::Object | Token::Array if depth == MAX_DEPTH => return None,
-        Token::Object => {
-            // The last of several members with a name counts, as in `JSON.parse`.
-            let mut members = BTreeMap::new();
-            while scanner.has_next(b'}', members.is_empty())? {
-                let (name, mut value) = (scanner.key()?.decoded(), Vec::new());
-                write_value(scanner, depth + 1, &mut value)?;
-                members.insert(name, value);
+    let (mut scanner, mut open) = (Scanner::new(json), Vec::new());
+    loop {
+        let mut finished = match scanner.begin()? {
+            Token::Object | Token::Array if open.len() == MAX_DEPTH => return None,
+            Token::Object => {
+                open.push(Open::Object(BTreeMap::new(), Cow::default()));
+                None
             }
-            out.push(b'{');
-            for (name, value) in members {
-                write_bytes(b'"', &name, out);
-                out.extend(value);
+            Token::Array => {
+                open.push(Open::Array(vec![b'[']));
+                None
             }
-            out.push(b'}');
-        }
-        Token::Array => {
-            out.push(b'[');
-            while scanner.has_next(b']', out.len() == start + 1)? {
-                write_value(scanner, depth + 1, out)?;
+            Token::Text(text) => Some(marked(b'"', &text.decoded())),
+            Token::Number(digits) => {
+                let (is_negative, exponent, digits) = Decimal::of(digits).into_parts();
+                let mut out = marked(if is_negative { b'-' } else { b'+' }, &digits);
+                out.extend(exponent.to_le_bytes());
+                Some(out)
             }
-            out.push(b']');
+            Token::True => Some(vec![b't']),
+            Token::False => Some(vec![b'f']),
+            Token::Null => Some(vec![b'n']),
+        };
+        loop {
+            let Some(parent) = open.last_mut() else {
+                return finished.filter(|_| scanner.is_at_end());
+            };
+            if let Some(value) = finished {
+                let is_long = value.len() > INLINE_BYTES;
+                parent.add(if is_long {
+                    marked(b'#', blake3::hash(&value).as_bytes())
+                } else {
+                    value
+                });
+            }
+            if parent.advance(&mut scanner)? {
+                break;
+            }
+            finished = open.pop().map(Open::end);
         }
-        Token::Text(text) => write_bytes(b'"', &text.decoded(), out),
-        Token::Number(digits) => {
-            let (is_negative, exponent, digits) = Decimal::of(digits).into_parts();
-            write_bytes(if is_negative { b'-' } else { b'+' }, &digits, out);
-            out.extend(exponent.to_le_bytes());
-        }
-        Token::True => out.push(b't'),
-        Token::False => out.push(b'f'),
-        Token::Null => out.push(b'n'),
     }
-    if out.len() - start > INLINE_BYTES {
-        replace_by_hash(out, start);
-    }
-    Some(())
 }
 
-fn write_bytes(mark: u8, bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(mark);
-    out.extend((bytes.len() as u32).to_le_bytes());
-    out.extend(bytes);
-}
-
-/// Not inlined, because the hasher would enlarge each frame of the recursion.
-#[inline(never)]
-fn replace_by_hash(out: &mut Vec<u8>, start: usize) {
-    let hash = blake3::hash(out.get(start..).unwrap_or_default());
-    out.truncate(start);
-    write_bytes(b'#', hash.as_bytes(), out);
+fn marked(mark: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[mark], (bytes.len() as u32).to_le_bytes().as_slice(), bytes].concat()
 }
 
 #[cfg(test)]

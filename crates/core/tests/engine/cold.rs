@@ -97,6 +97,11 @@ impl Cold {
         Store::open(self.path(), self.options.clone()).unwrap()
     }
 
+    /// Returns the event that `fill` has made for a number.
+    fn filled(&self, nth: u64) -> &BatchEvent {
+        self.events.iter().find(|event| event.id == id_of(nth)).unwrap()
+    }
+
     fn reader(&self) -> Store {
         Store::open(self.path(), StoreOptions { read_only: true, ..self.options.clone() }).unwrap()
     }
@@ -205,7 +210,7 @@ fn a_failure_of_any_request_fails_its_call_and_leaves_no_trace() {
         |cold, store| all(store).map(|events| assert!(events == cold.events)),
         |_, store| stream(store, "order:07").map(|events| assert_eq!(events.len(), 32)),
         |cold, store| {
-            let payload = &cold.events[7].payload;
+            let payload = &cold.filled(7).payload;
             let again = NewEvent { id: Some(id_of(7)), ..event("order:07", "noted", payload) };
             append(store, &[again]).map(|receipt| assert!(receipt.duplicate))
         },
@@ -279,11 +284,8 @@ fn a_silent_bucket_holds_up_the_writer_once_and_for_two_seconds() {
     let cold = Cold::new();
     let store = cold.open();
     let again = |nth| {
-        let BatchEvent { entity, payload, .. } = &cold.events[nth];
-        append(
-            &store,
-            &[NewEvent { id: Some(id_of(nth as u64)), ..event(entity, "noted", payload) }],
-        )
+        let BatchEvent { entity, payload, .. } = cold.filled(nth);
+        append(&store, &[NewEvent { id: Some(id_of(nth)), ..event(entity, "noted", payload) }])
     };
     *cold.objects.unanswered.lock() = Some(Vec::new());
     let began = Instant::now();

@@ -264,7 +264,10 @@ fn a_derived_id_is_found_whichever_version_wrote_the_indexes() {
         let options = AppendOptions::default();
         let other_fact = NewEvent { fact: "other", ..event("d", 1) };
         let refused = store.append(&[other_fact], &options);
-        assert!(matches!(refused, Err(tetralog_core::Error::IdReused { position: 0, .. })));
+        assert!(
+            matches!(refused, Err(tetralog_core::Error::IdReused { field: "fact", .. })),
+            "{refused:?}"
+        );
         assert_eq!(store.appended(&id(9)).unwrap(), None);
         store.close().unwrap();
     }
