@@ -113,7 +113,7 @@ describe('of 0.3.0', () => {
   })
 
   test('a store with a bucket is refused at its start until its vault has one', async () => {
-    allowWarnings('BUCKET_FAILING')
+    allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
     const fixture = new Fixture('0.3.0', 'deferred-purge')
     const bucket = bucketOf(fixture)
     await expect(withKeys(fixture, undefined, async () => {}, { bucket })).rejects.toThrow(
@@ -131,7 +131,7 @@ describe('of 0.3.0', () => {
   })
 
   test('deferred purges keep an erasure incomplete only until one purge has been made', async () => {
-    allowWarnings('BUCKET_FAILING')
+    allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
     const fixture = new Fixture('0.3.0', 'deferred-purge')
     const erase = (subject: string, purgeBucket: boolean) =>
       withKeys(
@@ -152,7 +152,7 @@ describe('of 0.3.0', () => {
   })
 
   test('the first purge keeps the restore points, although it renews the saved states', async () => {
-    allowWarnings('BUCKET_FAILING')
+    allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
     const fixture = new Fixture('0.3.0', 'purged-bucket')
     const store = await openStore(fixture.path('store'), { bucket: bucketOf(fixture) })
     await store.upload()
@@ -166,7 +166,7 @@ describe('of 0.3.0', () => {
 })
 
 test('the former directory of a store is brought up to date, although opening it raises its format', async () => {
-  allowWarnings('BUCKET_FAILING')
+  allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
   const fixture = new Fixture('0.4.0', 'handed-over')
   const [former, bucket] = [fixture.path('former'), bucketOf(fixture)]
   // The directory remembers where its bucket was when the fixture was written.

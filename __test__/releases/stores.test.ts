@@ -103,7 +103,7 @@ describe.each(releasesWith('buckets'))('of %s', (release) => {
     ['cold', 'an empty directory'],
   ])('the %s store continues its bucket in %s', slowUnlessNewest(release), async (name, where) => {
     // The store notices that years have passed, and that an unpacked directory is a copy.
-    allowWarnings('BUCKET_FAILING')
+    allowWarnings('BUCKET_FAILING', 'CLOCK_OFF')
     const fixture = new Fixture(release, name)
     const bucket = { ...bucketOf(fixture), ...(name === 'cold' && { localBytes: 0 }) }
     const folder = where === 'its directory' ? fixture.path('store') : temporaryFolder()

@@ -23,7 +23,7 @@ test('a handler that fails for every event is seen in a warning and in the state
     await pass(time)
   })
   expect(warnings).toEqual([
-    expect.stringMatching(/'mails'.* position 0: no address in 0\n.*onRetry/),
+    expect.stringMatching(/'mails'.* position 0: no address in 0\. .*onRetry/),
   ])
   const signs = { position: 1, lag: 2, unfinished: 2, parked: 0 }
   const error = expect.stringMatching(/^no address in [01]$/)

@@ -192,7 +192,7 @@ onEachBackend((make) => {
       expect(before?.payload).toEqual(payload)
     })
 
-    test('counts and marks only events that have one of the members at the top', async () => {
+    test('counts and marks only events that have one of the members at the top, or in a list there', async () => {
       const payloads = [
         { customer: { name: 'Ada' } },
         [{ name: 'Ada' }],
@@ -203,10 +203,10 @@ onEachBackend((make) => {
       await store.append({ entity: 'c', fact: 'x', payload: 'text', metadata: { name: 'Ada' } })
       for (const dryRun of [true, false]) {
         const found = await store.redact('c', { members: ['name'], dryRun })
-        expect(found).toMatchObject({ events: 1, entities: 1 })
+        expect(found).toMatchObject({ events: 2, entities: 1 })
       }
       const marked = (await store.stream('c').toArray()).map((event) => event.redacted)
-      expect(marked).toEqual([false, false, false, false, true])
+      expect(marked).toEqual([false, true, false, false, true])
       expect(await store.redact('a', { members: ['name'] })).toMatchObject({
         events: 0,
         entities: 0,

@@ -32,7 +32,12 @@ test('a rule that is removed while it is applied hides nothing more', async () =
     },
   }
   const rules = new RetentionRules(
-    { native, addon: native, health: new Health() } as unknown as Session,
+    {
+      native,
+      addon: native,
+      health: new Health(),
+      specOf: () => new Uint8Array(),
+    } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     systemTime,
@@ -73,7 +78,12 @@ test('a rule is applied each minute while files are compacted, however long that
   }
   const time = new SimulatedTime(0)
   const rules = new RetentionRules(
-    { native, addon: native, health: new Health() } as unknown as Session,
+    {
+      native,
+      addon: native,
+      health: new Health(),
+      specOf: () => new Uint8Array(),
+    } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
     time,

@@ -53,7 +53,7 @@ export type HasRefused<T, Levels extends 0[] = []> = 0 extends 1 & T
     ? true
     : Levels['length'] extends 5
       ? false
-      : T extends Uint8Array | { toJSON(...rest: never): unknown }
+      : T extends Uint8Array | { toJSON: (...rest: never) => unknown }
         ? false
         : T extends Collection
           ? true
