@@ -200,6 +200,21 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await expect.poll(notices, POLLING).toEqual([])
   })
 
+  test('a projection in memory has no link to the consumers, and a parked event names its entity', async () => {
+    const { store, page, open } = await visit()
+    await store.append({ entity: 'invoice:2', fact: 'sent', payload: {} })
+    const apply = () => expect.fail()
+    await expect(store.project({ initial: () => 0, apply }).stopped).rejects.toThrow()
+    await open('')
+    await sees(page, /A projection has stopped/)
+    expect(await page.locator('.notice a').count()).toBe(0)
+    const options = { from: 'start', due: { at: 'payload.at' }, onParked() {} } as const
+    await store.consume('reminders', { fact: 'sent' }, () => {}, options)
+    await open('consumers')
+    const titles = () => page.locator('.parked h3').allTextContents()
+    await expect.poll(titles, POLLING).toEqual(['invoice:2'])
+  })
+
   test('all facts look alike, and empty results say why they are empty', async () => {
     const { store, page, open } = await visit()
     const metadata = { correlationId: 'c' }

@@ -132,7 +132,9 @@ export function parkedCard({ name, count, events, isFirst, hasMore }, { act, tur
  * @param {Controls['act']} act
  */
 function entry(name, event, act) {
-  const { key, position, waiting, attempts, error, parkedAt } = event
+  const { key, entity, position, waiting, attempts, error, parkedAt } = event
+  // Without an order, as for timers, the key is only the event's position.
+  const title = key === String(position) && entity !== undefined ? entity : key
   const retry = () => act(() => release('retry', name, event))
   const skip = async () =>
     (await confirmSkip(name, event)) && act(() => release('skip', name, event))
@@ -140,7 +142,7 @@ function entry(name, event, act) {
   return h(
     'li',
     {},
-    h('h3', {}, h('bdi', {}, visible(key) || 'The whole log')),
+    h('h3', {}, h('bdi', {}, visible(title) || 'The whole log')),
     isAdmin() &&
       h(
         'div',

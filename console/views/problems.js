@@ -12,6 +12,12 @@ import { keepFresh } from '../fresh.js'
 export const isOfConsumer = ({ code }) => /^(CONSUMER|PROJECTION)_/.test(code)
 
 /**
+ * Whether it may be about a fold in memory instead, which the page of the consumers does not show.
+ * @param {Problem} problem
+ */
+const mayBeOfFold = ({ code }) => code === 'RETENTION_HELD' || code === 'PROJECTION_STOPPED'
+
+/**
  * The server's messages are written for programs. Where the console has a page for the matter, it uses that page's words.
  * @param {Problem} problem
  */
@@ -19,18 +25,19 @@ function adviceOn({ code, message, name = '' }) {
   if (code === 'DEAD_LETTERS')
     return `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
   if (code === 'CONSUMER_STOPPED')
-    return `The consumer '${name}' is not running, and events are waiting for it. Start its program. If it is no longer needed, remove it with the option --delete of the command 'tetralog consumers'.`
+    return `The consumer '${name}' is not running, and events are waiting for it. Fix the error under Consumers, if it has one, and start its program. If it is no longer needed, remove it with the option --delete of the command 'tetralog consumers'.`
   return message
 }
 
 /**
  * @param {Problem} problem
- * @param {string[]} consumers The names of the consumers, which tell their holds from those of folds.
+ * @param {string[]} consumers The names of the consumers, which tell their problems from those of folds.
  */
 function notice(problem, consumers) {
   const { code, name = '' } = problem
-  const isHeld = code === 'RETENTION_HELD' && consumers.includes(name)
-  const hasLink = code === 'DEAD_LETTERS' || isHeld || isOfConsumer(problem)
+  const hasLink = mayBeOfFold(problem)
+    ? consumers.includes(name)
+    : code === 'DEAD_LETTERS' || isOfConsumer(problem)
   const tone = code === 'UNKNOWN' ? '' : hasLink ? 'warning' : 'bad'
   const link = hasLink && [' ', h('a', { href: to('consumers') }, 'Show the consumers')]
   return h('p', { class: `notice ${tone}` }, visible(adviceOn(problem)), link)
@@ -55,9 +62,10 @@ export function problemList(signal) {
     problems.map((one) => notice(one, consumers)),
   )
   watchProblems(async (problems, signal) => {
-    const isHeld = problems.some(({ code }) => code === 'RETENTION_HELD')
     /** @type {{ name: string }[]} */
-    const consumers = isHeld ? await getJson('consumers', signal).catch(() => []) : []
+    const consumers = problems.some(mayBeOfFold)
+      ? await getJson('consumers', signal).catch(() => [])
+      : []
     show([problems, consumers.map(({ name }) => name)])
   }, signal)
   return place
