@@ -58,6 +58,17 @@ describe('an action that names an event', () => {
     ])
   })
 
+  test.each([
+    [1, 'unfinished', 'still at position 0'],
+    [99, 'finished', 'The log ends at position 1'],
+  ])('says why position %i is not parked', async (position, reason, why) => {
+    const { store } = await parking(['a', 'a'])
+    await expect(store.consumers.skip('c', { key: 'a', position })).rejects.toMatchObject({
+      reason,
+      message: expect.stringContaining(why),
+    })
+  })
+
   test('needs its position', async () => {
     const { store } = await parking(['a'])
     await expect(store.consumers.skip('c', { key: 'a' } as never)).rejects.toMatchObject({

@@ -405,15 +405,21 @@ export function consumerRunning(
   )
 }
 
+/** `next` is the position of the key's oldest unfinished event, and `head` that of the log's last event. */
 export function notParked(
   consumer: string,
   position: number,
-  reason: 'unfinished' | 'finished',
+  { next, head }: { next: number; head: number },
 ): TetralogError {
+  const reason = next <= position && position <= head ? 'unfinished' : 'finished'
   const why =
-    reason === 'finished'
-      ? 'It has already been skipped, handled or deleted, or it was never parked under this key'
-      : 'It is being retried, or is waiting for its turn'
+    position > head
+      ? `The log ends at position ${head}`
+      : reason === 'finished'
+        ? 'It has already been skipped, handled or deleted, or it was never parked under this key'
+        : next === position
+          ? 'It is being retried, or is waiting for its turn'
+          : `This key is still at position ${next}, and its later events wait for their turn`
   return coded(
     'ERR_NOT_PARKED',
     `The event at position ${position} is not parked in the consumer '${consumer}'. ${why}. List the dead letters again.`,

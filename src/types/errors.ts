@@ -123,7 +123,8 @@ export interface ErrorDetails {
   ERR_CONSUMER_RUNNING: { consumer: string; pid: number | undefined }
   /**
    * The event at `position` is not a dead letter of the `consumer`, so it was neither retried nor skipped. It is
-   * `'unfinished'` if it is being retried or waits for its turn, and `'finished'` if it was skipped, handled or deleted.
+   * `'unfinished'` if it is being retried or waits for its turn, and `'finished'` if it was skipped, handled or deleted, or
+   * does not exist.
    */
   ERR_NOT_PARKED: { consumer: string; position: number; reason: 'unfinished' | 'finished' }
   /** The tables of a SQL projection were rebuilt for `revision`, which is higher than the one in this process. */

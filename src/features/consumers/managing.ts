@@ -120,7 +120,7 @@ async function refusalOf(
 ): Promise<Error> {
   const { name, position = 0 } = parked
   const next = (await savedKey(context, parked))?.position ?? Infinity
-  return notParked(name, position, next <= position ? 'unfinished' : 'finished')
+  return notParked(name, position, { next, head: await readHead(context.session) })
 }
 
 /** How long `unpark()` keeps trying while a consumer changes its owner. */
