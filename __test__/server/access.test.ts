@@ -206,6 +206,9 @@ describe('the file of tokens', () => {
     rmSync(tokens)
     await eventually(() => expect(warnings).toHaveBeenCalledTimes(2))
     expect(warnings.mock.calls[0]?.[0].message).toContain('line 2')
+    expect(warnings.mock.calls[1]?.[0].message).toBe(
+      `SERVER_FILE: The token file ${tokens} is missing. Put it back. The server keeps using what it read before.`,
+    )
     expect(await rightOf(added)).toBe('read')
     expect(await store.problems()).toMatchObject([{ code: 'SERVER_FILE' }, { code: 'SERVER_FILE' }])
     replaceFile(tokens, `read ${added}`)

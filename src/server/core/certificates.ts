@@ -56,7 +56,7 @@ export async function tlsServer(
   }
   const texts = await readTexts(paths)
   use(texts)
-  const stopWatching = watchTexts(paths, texts, pollMs, conditions, use)
+  const stopWatching = watchTexts('TLS file', paths, texts, pollMs, conditions, use)
   const timer = setInterval(checkDates, pollMs).unref()
   const stop = (): void => {
     stopWatching()

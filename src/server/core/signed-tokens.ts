@@ -66,7 +66,9 @@ export class SignedTokens {
       const texts = await readTexts([source], asSaved)
       take(texts.join())
       const takeAll = (all: string[]): void => take(all.join())
-      this.#watches.push(watchTexts([source], texts, limits.pollMs, conditions, takeAll, asSaved))
+      this.#watches.push(
+        watchTexts('JWT key file', [source], texts, limits.pollMs, conditions, takeAll, asSaved),
+      )
     }
     if (secret !== undefined) {
       await load(secret, (text) => {

@@ -92,7 +92,7 @@ export class Tokens {
     this.#take(entries, names)
     this.revoked = revoked
     report(doubts[0])
-    return watchTexts([path], texts, pollMs, conditions, (changed) => {
+    return watchTexts('token file', [path], texts, pollMs, conditions, (changed) => {
       // Apply the valid lines despite mistakes. Otherwise a typo would keep alive a token that was removed in the same edit.
       const { entries, names, revoked, mistakes, doubts } = entriesOf(changed.join(), takesSigned)
       this.#take(entries, names)

@@ -3,9 +3,10 @@
 
 import { readTextFile } from '../../base/bounded-reads.js'
 import type { Conditions } from '../../base/conditions.js'
-import { fromSystem } from '../../base/errors.js'
+import { fromSystem, hasCode } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
 import { plainText } from '../../base/plain-text.js'
+import type { ErrorDetails } from '../../types/errors.js'
 import type { Problem } from '../../types/index.js'
 
 export const fileProblem = (message: string): Problem => ({ code: 'SERVER_FILE', message })
@@ -31,11 +32,20 @@ export async function finishReads(): Promise<void> {
   await Promise.allSettled(reads)
 }
 
+function failureOf(what: string, error: unknown): string {
+  if (!hasCode(error, 'ERR_IO')) return (error as Error).message
+  const { path, errno } = error as ErrorDetails['ERR_IO']
+  return errno === 'ENOENT'
+    ? `The ${what} ${path} is missing. Put it back.`
+    : `The ${what} ${path} cannot be read (${errno}). Make it a file that the server may read.`
+}
+
 /**
  * Calls `take` when the files have changed and two polls in a row agree, because a file may be half written. A failure to read
- * or apply them is a problem until they are taken again. Returns a function that stops watching.
+ * or apply them is a problem until they are taken again, which calls them `what`. Returns a function that stops watching.
  */
 export function watchTexts(
+  what: string,
   paths: readonly string[],
   first: readonly string[],
   pollMs: number,
@@ -58,7 +68,7 @@ export function watchTexts(
       take(texts)
       conditions.end(task)
     } catch (error) {
-      const { message } = error as Error
+      const message = failureOf(what, error)
       conditions.raise(task, fileProblem(`${message} The server keeps using what it read before.`))
     }
   }
