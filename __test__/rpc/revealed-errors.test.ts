@@ -49,6 +49,24 @@ test.each(Object.entries(SETUPS))(
   },
 )
 
+test('problems() with the keys shows such a message of a closed consumer in a shared directory', async () => {
+  const { store } = await encryptingStore({ shared: true })
+  await store.append([{ entity: 'a', fact: 'job' }, secretOf('ada', ADA)])
+  for (const fact of ['job', secretOf('ada').fact]) {
+    const consumer = await store.consume(`of-${fact}`, { fact }, handler, OPTIONS)
+    await consumer.upTo()
+    await consumer.close()
+  }
+  const errors = async () =>
+    (await store.problems())
+      .filter(({ code }) => code === 'DEAD_LETTERS')
+      .map(({ message }) => message)
+  const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text))
+  expect(await errors()).toEqual(saying('is encrypted', 'No paper.'))
+  await store.erase('ada')
+  expect((await errors())[1]).toContain('was erased')
+})
+
 test('a message that may be personal is not revealed if it is marked afterwards', async () => {
   const { store } = await encryptingStore()
   await store.append(secretOf('ada', ADA))

@@ -33,6 +33,12 @@ async function stoppedProjection(store: Store) {
   return projection
 }
 
+async function addDeadLetter(store: Store) {
+  const failing = () => Promise.reject(new PermanentError('no such address'))
+  await store.consume('mailer', { fact: PLACED.fact }, failing, { from: 'start', onParked() {} })
+  await store.append(PLACED)
+}
+
 describe.each([false, true])('with a server (shared: %s)', (shared) => {
   test.each(['program', 'client'])("the %s's projection is listed everywhere", async (who) => {
     const folder = temporaryFolder()
@@ -225,6 +231,43 @@ describe('the log of a program that never asks', () => {
       expect(await ended).toMatch(/^DEAD_LETTERS has ended/)
     })
     expect(warnings).toEqual([expect.stringMatching(/^DEAD_LETTERS: .*consumers\.skip\(\)\.$/)])
+  })
+
+  test("has a vault's problem as that of its store, until the store has closed", async () => {
+    shrinkTimeouts({ problemCheck: 10 })
+    const vault = await memoryVault()
+    const store = await openStore(temporaryFolder(), { encryption: { keys: generateKey(), vault } })
+    await store.problems()
+    const own = await warningsOf('DEAD_LETTERS', async () => {
+      const logged = nextWarning('VAULT_FAILING')
+      await addDeadLetter(vault)
+      expect(await logged).toMatch(/In the vault: .* dead letter/)
+      await vi.waitUntil(() => conditionsOf(vault).list()[0]?.isDue, LONG)
+    })
+    expect(own).toEqual([])
+    const logged = nextWarning('DEAD_LETTERS')
+    // This shortens the time for which the store's last check keeps the vault silent.
+    shrinkTimeouts({ problems: 200 })
+    await store.problems()
+    await store.close()
+    await logged
+  }, 30_000)
+
+  test('has no second line from the thread that writes a shared vault', {
+    tags: 'slow',
+    timeout: 60_000,
+  }, async () => {
+    const vault = await openStore(temporaryFolder(), { shared: true })
+    const store = await openStore(temporaryFolder(), { encryption: { keys: generateKey(), vault } })
+    await store.problems()
+    const own = await warningsOf('DEAD_LETTERS', async () => {
+      const logged = nextWarning('VAULT_FAILING')
+      await addDeadLetter(vault)
+      await logged
+      // The thread logs a finding before it announces it.
+      await vi.waitUntil(() => conditionsOf(vault).known().length > 0, LONG)
+    })
+    expect(own).toEqual([])
   })
 
   test('quotes an error of its own process on one line', async () => {

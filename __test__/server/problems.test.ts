@@ -7,7 +7,7 @@ import { FolderBucket } from '../bucket/backups.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
-import { declaringStore, registered } from '../helpers/encryption.js'
+import { keys, memoryVault, secretOf } from '../helpers/encryption.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
@@ -57,15 +57,42 @@ test('a read-only store says what it cannot know, and lists what the files show'
   expect(await ofCommand(folder)).toEqual(await reader.problems())
 })
 
-test('only a process with the vault reports on it', async () => {
-  const { store, vault } = await declaringStore()
-  await store.append(registered('customer:1', 'ada@example.org'))
-  const { url } = await store.serve({ port: 0, host: '127.0.0.1', anonymous: true })
-  const ofServer = async () => (await fetch(`${url}/problems`)).json()
+test.each([false, true])(
+  'a client hears of the vault from its server (shared: %s)',
+  async (shared) => {
+    const vault = await memoryVault()
+    const encryption = { keys, vault }
+    const store = await openStore(temporaryFolder(), { shared, encryption })
+    await store.append(secretOf('ada'))
+    const { url } = await store.serve({ port: 0, host: '127.0.0.1', anonymous: true })
+    const ofServer = async () => (await fetch(`${url}/problems`)).json()
+    const client = await connected(url)
+    expect([await client.problems(), await ofCommand(url)]).toEqual([[], []])
+    expect(await ofServer()).toEqual([])
+    await vault.close()
+    expect(await ofServer()).toMatchObject([{ code: 'VAULT_FAILING' }])
+    expect(await client.problems()).toEqual(await ofServer())
+  },
+)
+
+test('the vault is unknown if neither a client nor its server has it', async () => {
+  const { url } = await served()
+  const writing = await connected(url, { encryption: { keys, vault: await memoryVault() } })
+  await writing.append(secretOf('ada'))
   expect(await listed(await connected(url))).toEqual(['UNKNOWN vault'])
-  expect(await ofServer()).toEqual([])
-  await vault.close()
-  expect(await ofServer()).toMatchObject([{ code: 'VAULT_FAILING' }])
+})
+
+test('a consumer that has stopped on an error needs its cause fixed first', async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
+  const store = await memoryStore()
+  await store.append(PLACED)
+  const options = { from: 'start', attempts: 1, onExhausted: 'stop' } as const
+  const consumer = await store.consume('mailer', {}, () => expect.fail('no paper'), options)
+  await expect(consumer.stopped).rejects.toThrow()
+  const message = expect.stringMatching(/Fix the cause first, and then start it.*no paper/)
+  await expect
+    .poll(() => store.problems())
+    .toEqual([{ code: 'CONSUMER_STOPPED', name: 'mailer', message }])
 })
 
 test('a limited token sees its own projection, and nothing of the store', async () => {

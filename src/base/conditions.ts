@@ -71,6 +71,8 @@ export class Conditions {
   #isClosed = false
   /** Set while a new writer may not have found the problems of its predecessor yet. */
   #settling: NodeJS.Timeout | undefined
+  /** Set in a vault while its store logs what the checks find. */
+  #leftToStoreUntil: number | undefined
 
   get source(): string {
     this.#source ??= randomUUID()
@@ -109,7 +111,8 @@ export class Conditions {
   /** Replaces what a check found before. A problem is logged by the first check that finds it `afterMs` later. */
   noteFindings(scope: CheckScope, found: readonly Finding[], afterMs: number): void {
     const ids = new Set<unknown>()
-    let hasChanged = false
+    let hasChanged = now() >= (this.#leftToStoreUntil ?? Infinity)
+    if (hasChanged) this.#leftToStoreUntil = undefined
     for (const problem of found) {
       let id = `${scope} ${problem.code} ${problem.name ?? ''} `
       while (ids.has(id)) id += '+'
@@ -120,6 +123,18 @@ export class Conditions {
     for (const [key, { condition }] of this.#entries)
       if (condition.scope === scope && !ids.has(key)) hasChanged = this.#entries.delete(key)
     if (hasChanged) this.#changed()
+  }
+
+  /**
+   * Keeps a vault's findings and its lost writer out of the log, because its store logs them as `VAULT_FAILING`. Each
+   * check of that store renews this, so the vault logs them again soon after the store has gone.
+   */
+  leaveLogToStore(): void {
+    this.#leftToStoreUntil = now() + 2 * (TIMEOUTS.problemCheck + TIMEOUTS.problems)
+  }
+
+  get isLogLeftToStore(): boolean {
+    return this.#leftToStoreUntil !== undefined
   }
 
   /** Lists the conditions of another part too, until the returned function is called. */
@@ -207,7 +222,11 @@ export class Conditions {
 
   #log(): void {
     const [before, process] = [this.#logged, thisProcess()]
-    const due = this.known().filter(({ isDue }) => isDue)
+    const isLeftToStore = ({ id, code, scope }: Condition): boolean =>
+      this.isLogLeftToStore &&
+      !before.has(id) &&
+      (scope !== undefined || code === 'WRITER_UNREACHABLE')
+    const due = this.known().filter((one) => one.isDue && !isLeftToStore(one))
     const ofProcess = new Set(due.filter((one) => one.process === process).map(({ id }) => id))
     const isForHere = ({ source, id }: Condition): boolean =>
       source === this.#source || !(ofProcess.has(id) || thread.isOfStore)

@@ -56,6 +56,15 @@ export interface WriterReport {
   /** Whether the store was opened with `readOnly`, so that the reporting process does not actually write it. */
   readonly isReadOnly?: boolean
   readonly isBoundToVault?: boolean
+  /** The vault's problems, which a server that has the vault adds on request. */
+  readonly ofVault?: readonly Problem[]
+}
+
+export interface ProblemsRequest {
+  /** Whether the caller cannot check the vault itself. */
+  readonly lacksVault: boolean
+  /** The caller's process, if it logs this store's problems as those of a vault. */
+  readonly loggedIn: string | undefined
 }
 
 interface OfUploader {
@@ -68,7 +77,10 @@ export const WRITER_STATS: CallDeclaration<
   Pick<StoreStats, 'syncedPosition' | 'pendingBytes'> & OfUploader
 > = { name: 'writerStats', action: 'stats()', right: 'read' }
 
-export const WRITER_PROBLEMS: CallDeclaration<undefined, WriterReport & OfUploader> = {
+export const WRITER_PROBLEMS: CallDeclaration<
+  ProblemsRequest | undefined,
+  WriterReport & OfUploader
+> = {
   name: 'writerProblems',
   action: 'problems()',
   right: 'read',

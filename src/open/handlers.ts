@@ -1,6 +1,7 @@
 // Binds each declared writer call to its handler. A call runs entirely in the writer's thread, because the locks are
 // there. Shared and connected stores send the same calls over RPC.
 
+import { thisProcess } from '../base/conditions.js'
 import { messageOf } from '../base/describe.js'
 import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
@@ -141,7 +142,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     const { syncedPosition, pendingBytes } = parseJson(await addon.stats()) as StoreStats
     return { syncedPosition, pendingBytes, ...(bucket && { bucket: bucket.stats() }) }
   }),
-  handle(logCalls.WRITER_PROBLEMS, async (context) => {
+  handle(logCalls.WRITER_PROBLEMS, async (context, request) => {
+    if (request?.loggedIn === thisProcess()) context.session.health.conditions.leaveLogToStore()
     const report = await writerReport(context, context.cluster?.problems())
     const held = await context.retention
       .problems()

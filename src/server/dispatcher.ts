@@ -84,7 +84,7 @@ export class Dispatcher implements Responder {
       gate,
       sessions,
     })
-    this.#rpc = new RpcService(store, gate, memory, payloadSchemas)
+    this.#rpc = new RpcService(store, gate, memory, payloadSchemas, vaultPort)
     this.#log = logger && new RequestLog(logger)
     this.#stores = new RestrictedStores(store)
     const { signal: stopping } = this.#stop

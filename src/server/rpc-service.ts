@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
+import type { MessagePort } from 'node:worker_threads'
 import { WebSocketServer } from 'ws'
 import { closed } from '../base/errors.js'
 import type { AcceptGate } from '../base/loop/accept-gate.js'
@@ -25,6 +26,7 @@ import { contextOf } from '../store.js'
 import { clientSettingsOf } from './core/restricted-store.js'
 import { admittingWriter } from './rpc-admission.js'
 import { FOLD_CALLS } from './rpc-histories.js'
+import { withVaultProblems } from './rpc-problems.js'
 import { ServedSockets } from './rpc-sockets.js'
 
 interface RpcCaller extends Pick<ConnectionOptions, 'onForbidden'> {
@@ -38,6 +40,7 @@ export class RpcService {
   readonly #options: Omit<ConnectionOptions, 'context' | 'right'>
   readonly #gate: AcceptGate
   readonly #schemas: PayloadSchemas | undefined
+  readonly #vaultPort: MessagePort | undefined
   readonly #whole: Session
   readonly #sockets: ServedSockets
   readonly #connections = new Connections()
@@ -48,9 +51,16 @@ export class RpcService {
     handleProtocols: (offered) => offered.has(SUBPROTOCOL) && SUBPROTOCOL,
   })
 
-  constructor(store: Store, gate: AcceptGate, memory: MemoryBudget, schemas?: PayloadSchemas) {
+  constructor(
+    store: Store,
+    gate: AcceptGate,
+    memory: MemoryBudget,
+    schemas?: PayloadSchemas,
+    vaultPort?: MessagePort,
+  ) {
     this.#whole = contextOf(store, 'serve').session
     this.#schemas = schemas
+    this.#vaultPort = vaultPort
     this.#gate = gate
     this.#sockets = new ServedSockets(memory)
     const settings = clientSettingsOf(contextOf(store, 'serve'))
@@ -85,7 +95,8 @@ export class RpcService {
     const context = contextOf(store, 'serve')
     const channel = new Channel(behind(this.#gate, transport), HANDSHAKE_BYTES)
     readInTurns(signal, terms.share.turns)
-    const writer = admittingWriter(this.#whole, this.#schemas, { context, signal, channel })
+    const admitting = admittingWriter(this.#whole, this.#schemas, { context, signal, channel })
+    const writer = withVaultProblems(admitting, context.isLimited ? undefined : this.#vaultPort)
     const connection = this.#connections.add(channel, {
       ...this.#options,
       ...terms,

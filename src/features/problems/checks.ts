@@ -15,7 +15,7 @@ export function startChecks(context: StoreContext, before?: () => unknown): void
   const periodMs = (): number => TIMEOUTS.problemCheck / (info.isNode ? 2 : 1)
   const task = new Task({ keeps: 'nothing', backoff: [periodMs(), periodMs()] })
   const checkStore = async (): Promise<void> => {
-    const { problems } = await storeProblems(context, searches)
+    const { problems } = await storeProblems(context, { searches })
     if (!task.isStopped)
       session.health.conditions.noteFindings('store', problems, TIMEOUTS.problemCheck)
   }

@@ -7,7 +7,7 @@ import { LogQuery } from '../../log/read/query.js'
 import { withoutSystemEvents } from '../../log/read/system-events.js'
 import type { ConsumerInfo, Problem, ProblemCode } from '../../types/index.js'
 import { GET_CONSUMERS } from '../consumers/calls.js'
-import { withReadableError } from '../consumers/encrypted-errors.js'
+import { revealed, withReadableError } from '../consumers/encrypted-errors.js'
 import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
 import { vaultSessionOf } from '../encryption/key-cache.js'
 import { outdatedTables } from '../external-projections/outdated.js'
@@ -43,11 +43,20 @@ export async function consumerProblems(
   for await (const page of context.state.listAll('consumer', '')) {
     const names = page.map(({ name }) => name)
     const infos = await context.writer.call(GET_CONSUMERS, names)
+    // The writer of a shared directory is a thread without keys, even if this process has them.
+    const errors = await revealed(
+      context.session.keys,
+      infos.map((info) => info?.error ?? ''),
+    )
     for (const [nth, { value }] of page.entries()) {
       const saved = infos[nth]
       if (saved === undefined) continue
-      // Problems end up in logs and alerts, so an encrypted message is left encrypted.
-      const [info, record] = [await withReadableError(undefined, saved), decodeConsumer(value)]
+      // Problems end up in logs and alerts, so a message that may be personal is left encrypted.
+      const info = await withReadableError(undefined, {
+        ...saved,
+        error: saved.error && errors[nth],
+      })
+      const record = decodeConsumer(value)
       const isStopped = !info.running && !isReadOnly && (await hasWork(info, record))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
       if (record.isExternal)
@@ -94,11 +103,15 @@ function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerR
   const { name, problem, paused, parked, unfinished, error } = info
   const found: Problem[] = []
   const add = (code: ProblemCode, text: string) => found.push(problemOf(info, code, text))
+  const remedy =
+    unfinished > 0 && error !== undefined
+      ? 'It failed on an event, which it will try again. Fix the cause first, and then start it'
+      : 'Start it'
   if (problem !== undefined) found.push({ code: 'CONSUMER_FAILING', name, message: problem })
   else if (isStopped)
     add(
       'CONSUMER_STOPPED',
-      `No process runs the consumer '${name}', and it has not reached the end of the log. Start it, or remove it with consumers.delete().`,
+      `No process runs the consumer '${name}', and it has not reached the end of the log. ${remedy}, or remove it with consumers.delete().`,
     )
   else if (paused)
     add(

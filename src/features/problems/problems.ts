@@ -27,18 +27,20 @@ interface OfStore {
   readonly problems: readonly Finding[]
   readonly conditions?: readonly Condition[]
   readonly isBoundToVault?: boolean | undefined
+  readonly ofVault?: readonly Problem[]
 }
 
 export async function listProblems(context: StoreContext, askVault?: AskVault): Promise<Problem[]> {
   const { session } = context
   session.refuseIfClosed()
-  const [{ problems, conditions = [], isBoundToVault }, ofProcess] = await Promise.all([
-    context.isLimited ? connectionProblems(context) : storeProblems(context),
-    processProblems(context, askVault),
-  ])
+  const lacksVault = askVault === undefined && !(session.keys instanceof KeyCache)
+  const [{ problems, conditions = [], isBoundToVault, ofVault = [NO_VAULT] }, ofProcess] =
+    await Promise.all([
+      context.isLimited ? connectionProblems(context) : storeProblems(context, { lacksVault }),
+      processProblems(context, askVault),
+    ])
   session.refuseIfClosed()
-  const lacksVault = isBoundToVault && askVault === undefined && !(session.keys instanceof KeyCache)
-  const found = [...problems, ...(lacksVault ? [NO_VAULT] : []), ...ofProcess]
+  const found = [...problems, ...(lacksVault && isBoundToVault ? ofVault : []), ...ofProcess]
   // In a server, a limited token's context shares the conditions of the whole store, which that token must not see.
   const raised = context.limits === undefined ? raisedBeside(found, context, conditions) : []
   const all = [...found, ...raised].map(({ code, name, message }) => ({
@@ -74,6 +76,8 @@ export async function processProblems(
 ): Promise<Problem[]> {
   const { keys, health } = context.session
   const gate = keys instanceof KeyCache ? keys.gate : undefined
+  if (context.limits === undefined && health.checks?.isStopped === false)
+    gate?.store.session.health.conditions.leaveLogToStore()
   const ofVault = gate ? vaultProblems(gate.store, () => verifyKeys(gate)) : askVault?.()
   const vault = ofVault ? await orUnknown('vault', 2 * TIMEOUTS.problems, ofVault) : []
   if (context.limits !== undefined) return vault
@@ -131,9 +135,15 @@ export async function vaultProblems(
 }
 
 /** Returns the problems of the store as a whole, which are the same in every process that uses it. */
-export async function storeProblems(context: StoreContext, searches?: Searches): Promise<OfStore> {
+export async function storeProblems(
+  context: StoreContext,
+  { searches, lacksVault = false }: { searches?: Searches; lacksVault?: boolean },
+): Promise<OfStore> {
+  // The writer of a shared vault may be another thread of this process, which has a log of its own.
+  const { isLogLeftToStore } = context.session.health.conditions
+  const loggedIn = isLogLeftToStore && context.writer.isOverRpc ? thisProcess() : undefined
   const answer = await askWriter((signal) =>
-    context.writer.call(WRITER_PROBLEMS, undefined, { signal }),
+    context.writer.call(WRITER_PROBLEMS, { lacksVault, loggedIn }, { signal }),
   )
   if ('code' in answer) return { problems: [answer, ...damageOf(context)] }
   const { problems, isReadOnly, bucket } = answer
@@ -184,7 +194,11 @@ async function askWriter<T>(ask: (signal: AbortSignal) => Promise<T>): Promise<T
   }
 }
 
-async function orUnknown(part: string, ms: number, found: Promise<Problem[]>): Promise<Problem[]> {
+export async function orUnknown(
+  part: string,
+  ms: number,
+  found: Promise<Problem[]>,
+): Promise<Problem[]> {
   const unchecked = (why: string) => [unknown(part, `The ${part} could not be checked. ${why}`)]
   return await within(ms, found, unchecked(`No answer came within ${ms / 1000} seconds.`)).catch(
     (error: unknown) => unchecked(messageOf(error)),
@@ -198,5 +212,5 @@ const bucketProblemOf = (problem: BucketStats['problem']): Problem[] =>
 
 const NO_VAULT = unknown(
   'vault',
-  'The store has a vault, which this process has not opened. Check it in a process that has the option encryption, or as a store of its own.',
+  'The store has a vault, which this process has not opened. Ask a process that has the option encryption, or its server, or check the vault as a store of its own.',
 )
