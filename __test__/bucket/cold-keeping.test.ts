@@ -85,6 +85,7 @@ test('a compaction of cold segments rejects if the thread that offloads has stop
   tags: 'slow',
   timeout: 60_000,
 }, async () => {
+  allowWarnings('TETRALOG_HANDLER_FAILED')
   const [folder, bucket] = [temporaryFolder(), new WatchedBucket()]
   const signal = join(temporaryFolder(), 'stop')
   const url = moduleWith(`import { existsSync } from 'node:fs'

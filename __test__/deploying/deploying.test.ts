@@ -143,13 +143,15 @@ describe.runIf(hasPostgres)('deploying', { timeout: 180_000 }, () => {
       expect((await running.ask('stop')).errors).toEqual([])
     })
 
-    test('a field that is renamed in one release stops the old one from selling, and breaks no rule', async () => {
+    test('a field that is renamed in one release lets the old one go on selling, and breaks no rule', async () => {
       const place = await placeOf(way)
       const old = await start(place, FIRST)
       await progressOf(old)
       const next = await start(place, WRITES_QUANTITY)
-      await progressOf(old, ['failed'])
-      expect((await old.ask('stop')).errors).toEqual(['ERR_MISSING_FIELD'])
+      await progressOf(next)
+      await progressOf(old)
+      // It may meet the new name just before it learns of the rename.
+      expect([[], ['ERR_MISSING_FIELD']]).toContainEqual((await old.ask('stop')).errors)
       await progressOf(next)
       await expectSound(next, [FIRST, WRITES_QUANTITY])
       expect((await next.ask('stop')).errors).toEqual([])

@@ -83,6 +83,9 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
     ['query({ tags: { any: many(long) } })', 'limit of 65536'],
     ['query({ payload: { a: many(long) } })', 'limit of 65536'],
   ],
+  'all filters of a query or a condition together': [
+    ['query(many({ entity: names(60_000) }, 60_000))', 'limit of 1048576'],
+  ],
   'nesting of a payload or metadata filter': [['query({ payload: deep })', '100 levels']],
   glob: [
     ["query({ entity: many({ glob: '*?'.repeat(5e6) }, 60_000) })", '4096'],
@@ -106,6 +109,10 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
   'name of a consumer or retention rule': [
     ['store.consumers.create(long.repeat(32), {})', '1000'],
     ['store.retention.set({ name: long.repeat(32), match: event, maxCount: 1 })', '1000'],
+  ],
+  'name of a fold, a snapshot or a value in `store.meta`': [
+    ['store.meta.set(long.repeat(32), 1)', 'limit of 65536'],
+    ["store.load({ name: long.repeat(32), initial: () => 0, apply() {} }, 'a')", 'limit of 65536'],
   ],
   '`metadata` of a pull consumer': [
     ["store.consumers.create('d', {}, { from: 'start', metadata: huge })", 'limit of 16384'],
@@ -137,6 +144,9 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
     ],
   ],
 }
+
+/** The import's own test below has a case for it, because its error has another code. */
+const OF_IMPORTS = ['zeros or white space in a row between the events of an import, or after them']
 
 /** No argument exceeds this limit: it takes 16 TiB of events. */
 const UNREACHABLE = ['log files (segments)']
@@ -172,7 +182,9 @@ async function expectRefused(cases: readonly Case[], codes: RegExp): Promise<voi
 }
 
 test('every documented limit has a case', () => {
-  expect([...Object.keys(CASES), ...UNREACHABLE].sort()).toEqual(itemsIn(page).sort())
+  expect([...Object.keys(CASES), ...OF_IMPORTS, ...UNREACHABLE].sort()).toEqual(
+    itemsIn(page).sort(),
+  )
 })
 
 for (const section of page.split('\n## ').slice(1)) {
@@ -201,6 +213,7 @@ test('an import refuses a huge event without parsing it', { timeout: 2 * DEADLIN
       [`bomb('{"tags":[', '{},', 20, '1]}')`, 'tags has more than 1000000 values'],
       [`bomb('{', '"a":{},', 20, '"a":1}')`, 'more than 65536 members'],
       [`bomb('{"metadata":"', 'x', 4000, '"}')`, 'this event is too large'],
+      [`bomb('{"entity":"a","fact":"f"}', ' ', 4000, '')`, '64 MiB'],
     ],
     /^ERR_IMPORT$/,
   ),
