@@ -67,15 +67,10 @@ const FROM_DIST: ViteUserConfig = {
 }
 const LOADING = process.env.TETRALOG_TEST_DIST === undefined ? {} : FROM_DIST
 
-/**
- * A larger heap needs fewer garbage collections, no core is free to help with them, and most test code does not run long
- * enough to repay its optimisation.
- */
+/** A larger heap needs fewer garbage collections, and no core is free to help with them. */
 const V8_FLAGS = [
   '--single-threaded-gc',
   ...['--min-semi-space-size=16', '--initial-old-space-size=256', '--no-flush-bytecode'],
-  // Later versions lack this flag.
-  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=2000000'] : []),
 ]
 
 /**
@@ -86,26 +81,25 @@ const timeout =
   Number(process.env.TETRALOG_TEST_TIMEOUT) ||
   (process.platform === 'linux' ? 30_000 : 120_000) * SCALE
 
-const TESTS = defineConfig({
+export default defineConfig({
   test: {
     projects: [
       {
-        extends: true,
         ...LOADING,
         test: { name: 'default', include: ALL, exclude: [...ISOLATED, SIMULATION], isolate: false },
       },
-      { extends: true, test: { name: 'isolated', include: ISOLATED } },
+      { test: { name: 'isolated', include: ISOLATED } },
       {
-        extends: true,
         ...LOADING,
         test: { name: 'simulation', include: [SIMULATION], sequence: { groupOrder: 1 } },
       },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
-        extends: true as const,
         ...LOADING,
         test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },
       })),
+      { ...BENCHMARKS, extends: false },
     ],
+    benchmark: { include: [] },
     tags: TAGS,
     server: { deps: { external: [/\/dist\/src\//] } },
     setupFiles: ['__test__/helpers/setup.ts'],
@@ -121,5 +115,3 @@ const TESTS = defineConfig({
     hookTimeout: timeout,
   },
 })
-
-export default defineConfig(({ mode }) => (mode === 'benchmark' ? BENCHMARKS : TESTS))

@@ -95,7 +95,7 @@ test('the files of the package import each other without a cycle', () => {
     )
   const left = new Map(filesIn(folder, '.ts').map((file) => [file, importsOf(file)]))
   // Only the files that lead into a cycle are never removed.
-  for (let size = Infinity; left.size < size; ) {
+  for (let size = Infinity; left.size < size;) {
     size = left.size
     for (const [file, imports] of left) if (!imports.some((one) => left.has(one))) left.delete(file)
   }

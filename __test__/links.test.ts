@@ -1,6 +1,6 @@
 // The verification of exported events without their store.
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type EventJson, verifyLinks } from '../index.js'
 import { anyCharacter } from './helpers/characters.js'
@@ -87,7 +87,7 @@ test('any JSON payload and metadata verify after a round trip', async () => {
   const store = await memoryStore()
   const value = fc.jsonValue({ stringUnit: anyCharacter }).filter((json) => json !== undefined)
   await fc.assert(
-    fc.asyncProperty(value, value, async (payload, metadata) => {
+    fc.property(value, value, async (payload, metadata) => {
       const { position } = await store.append({
         entity: 'a',
         fact: 'f',

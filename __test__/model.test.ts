@@ -1,6 +1,6 @@
 // Random programs run against the store and against a plain array of events. The results must be equal.
 import { isDeepStrictEqual } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type NewEvent, Store, TetralogError } from '../index.js'
 import { matchesJson } from './helpers/json-match.js'
@@ -244,7 +244,7 @@ describe('a random program has the results of the model', () => {
     'in memory',
     async () => {
       await fc.assert(
-        fc.asyncProperty(commands, (list) => follow(list, () => Store.memory(), false)),
+        fc.property(commands, (list) => follow(list, () => Store.memory(), false)),
         cases(100),
       )
     },
@@ -253,7 +253,7 @@ describe('a random program has the results of the model', () => {
 
   test('on disk, reopened at random', { tags: 'slow', timeout: 120_000 * SCALE }, async () => {
     await fc.assert(
-      fc.asyncProperty(commands, async (list) => {
+      fc.property(commands, async (list) => {
         const folder = temporaryFolder()
         await follow(list, () => Store.open(folder, { durability: 'none' }), true)
       }),

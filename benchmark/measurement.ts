@@ -10,15 +10,7 @@ export interface Settings {
 }
 
 export type Unit =
-  | 'events/s'
-  | 'reads/s'
-  | 'commands/s'
-  | 'MB/s'
-  | 'ms'
-  | 'µs'
-  | 'KiB'
-  | 'bytes/event'
-  | 'requests'
+  'events/s' | 'reads/s' | 'commands/s' | 'MB/s' | 'ms' | 'µs' | 'KiB' | 'bytes/event' | 'requests'
 export type Kind = 'raw' | 'tetralog' | 'peer' | 'control'
 
 export interface Contender {

@@ -42,7 +42,7 @@ export class RawFile implements Disposable {
   /** Reads all events back, a MiB at a time, and gives each payload. */
   scan(onEvent: (payload: Uint8Array) => void): void {
     const window = Buffer.alloc(windowBytes)
-    for (let position = 0; position < this.#position; ) {
+    for (let position = 0; position < this.#position;) {
       const filled = readSync(this.#file, window, 0, window.length, position)
       const bytes = window.subarray(0, Math.min(filled, this.#position - position))
       position += unpackEvents(bytes, onEvent)
@@ -79,7 +79,7 @@ export function rawAppends(
 /** Gives the number of bytes that were whole events. */
 function unpackEvents(bytes: Buffer, onEvent: (payload: Uint8Array) => void): number {
   let start = 0
-  for (let length = packedBytes(bytes, 0); length !== undefined; ) {
+  for (let length = packedBytes(bytes, 0); length !== undefined;) {
     onEvent(packedPayload(bytes, start))
     start += length
     length = packedBytes(bytes, start)

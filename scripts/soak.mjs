@@ -112,7 +112,7 @@ async function watch(url, ms) {
     'delivered',
   )
   const samples = []
-  for (const start = Date.now(); Date.now() - start < ms; ) {
+  for (const start = Date.now(); Date.now() - start < ms;) {
     await pause(SAMPLE_MS)
     const sample = { ...(await metricsOf(url)), ms: Date.now() - start }
     if (samples.push(sample) % SAMPLES_IN_A_LINE !== 0) continue

@@ -15,7 +15,7 @@ export function objectsOfFixture(name: string): Record<string, Buffer> {
 
 /** Windows renames no folder with an open file, and the bucket's thread may be in the middle of a request. */
 function renameWhenIdle(from: string, to: string): void {
-  for (const deadline = Date.now() + 10_000; ; ) {
+  for (const deadline = Date.now() + 10_000; ;) {
     try {
       renameSync(from, to)
       return

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Store, TetralogError } from '../../index.js'
 import {
@@ -88,7 +88,7 @@ test('each point of a bucket of format 1 is restored, and a store goes on from i
   expect(await pointOf(await bucket.restored())).toEqual(await pointOf(store))
 })
 
-test('the parsers refuse a damaged object with a coded error, or accept it', () => {
+test('the parsers refuse a damaged object with a coded error, or accept it', async () => {
   const parse = ({ key, bytes }: { key: string; bytes: Buffer }, length: number | null) => {
     const decode = key.startsWith('manifests/') ? decodeManifest : decodeIncrement
     try {
@@ -97,7 +97,7 @@ test('the parsers refuse a damaged object with a coded error, or accept it', () 
       expectRefusal(error)
     }
   }
-  fc.assert(fc.property(damage, fc.option(fc.nat(2000), { freq: 2 }), parse), cases(2000))
+  await fc.assert(fc.property(damage, fc.option(fc.nat(2000), { freq: 2 }), parse), cases(2000))
 })
 
 test('a manifest keeps the members that this release does not know, and is refused for a wrong one that it knows', () => {
@@ -139,5 +139,5 @@ test('a restore from damaged objects gives a beginning of the log, or nothing', 
     const { checkpoints } = await pointOf(copy)
     expect(checkpoints).toEqual(POINTS.at(-1)?.checkpoints.slice(0, point.position + 1))
   }
-  await fc.assert(fc.asyncProperty(damage, restore), cases(15))
+  await fc.assert(fc.property(damage, restore), cases(15))
 })

@@ -29,7 +29,7 @@ async function load() {
 }
 void load()
 
-for (let count = facts.length; ; ) {
+for (let count = facts.length; ;) {
   const id = randomUUID()
   await store.append({ entity: 'marks', fact: 'confirmed', id })
   await store.meta.set('last', ++count)

@@ -61,7 +61,7 @@ export class World {
   async run(program: Program, ms: number): Promise<void> {
     for (const machine of this.machines) this.#start(machine, program)
     const pauseMs = pick([400, 1000, 2500])
-    for (const until = sim.now + ms * this.scale; sim.now < until; ) {
+    for (const until = sim.now + ms * this.scale; sim.now < until;) {
       await sleep(spread(pauseMs / 10, pauseMs * 2))
       if (this.#kinds.length > 0) this.#disturb(pick(this.#kinds), pick(this.machines), program)
     }

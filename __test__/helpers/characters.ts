@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 const [FIRST_SURROGATE, SURROGATES] = [0xd800, 0x800]
 

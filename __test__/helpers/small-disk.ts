@@ -24,7 +24,7 @@ export async function smallDisk(mebibytes: number): Promise<string> {
 export function fillDisk(disk: string): void {
   for (const bytes of [1 << 20, 4096]) {
     try {
-      for (const block = Buffer.alloc(bytes); ; ) appendFileSync(join(disk, 'ballast'), block)
+      for (const block = Buffer.alloc(bytes); ;) appendFileSync(join(disk, 'ballast'), block)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
     }

@@ -38,7 +38,7 @@ describe('the state log', () => {
     const { meta } = await openStore(folder, { readOnly: true })
     const directories = new Set<string>()
     // The writer does not wait, so this process may miss directories.
-    for (let last = 0; last < 30 || directories.size <= 3; ) {
+    for (let last = 0; last < 30 || directories.size <= 3;) {
       const number = await meta.get<number>('number')
       expect(number).toBeGreaterThanOrEqual(last)
       last = number as number

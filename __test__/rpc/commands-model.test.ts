@@ -1,6 +1,6 @@
 // A program cannot tell whether the state of its command was kept, loaded or pending, except by speed. So each random
 // program runs twice: at once with kept states and snapshots, and one command at a time with a full replay for each.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import type { Delivery, Store } from '../../index.js'
 import { connect } from '../../src/client/index.js'
@@ -18,7 +18,7 @@ type Create = (typeof MODES)[string]
 type Way = (program: Program) => ReturnType<typeof runAtOnce>
 
 async function expectAgreement(way: Way, count: number, all = programs): Promise<void> {
-  const property = fc.asyncProperty(all, async (program) => {
+  const property = fc.property(all, async (program) => {
     const atOnce = await way(program)
     const oneByOne = await runOneByOne(program, await memoryStore(), atOnce)
     // The first difference is the informative one.
@@ -28,7 +28,7 @@ async function expectAgreement(way: Way, count: number, all = programs): Promise
       expect(atOnce[round]?.log, `the log after round ${round}`).toEqual(log)
     }
   })
-  await fc.assert(property.afterEach(closeStores), cases(count))
+  await fc.assert(property, { ...cases(count), plugins: [fc.afterEach(closeStores)] })
 }
 
 const inMode =

@@ -1,7 +1,7 @@
 // Random programs of commands, and a way to run one that records everything that the program can observe.
 import { setImmediate } from 'node:timers/promises'
 import { inspect } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type Fold, type Receipt, type RecordedEvent, type Store, uuidFrom } from '../../index.js'
 
 const ENTITIES = ['a', 'b'] as const

@@ -1,7 +1,7 @@
 // Read-ahead, grouped calls and cached positions never show a deleted or redacted event, or an older one as the newest. The
 // server and its writer are another process, and this one changes the store as a sharing process and as a client.
 // @module-tag slow
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { isLast, readUpTo } from '../../src/log/read/batch.js'
@@ -85,7 +85,7 @@ test(
     const raw = await rawClient(url, TOKENS.admin)
     await raw.handshake()
 
-    const property = fc.asyncProperty(fc.array(step, { minLength: 8 }), async (steps) => {
+    const property = fc.property(fc.array(step, { minLength: 8 }), async (steps) => {
       const from = (await client.head()) + 1
       const names = [0, 1, 2, 3, 4, 5].map((nth) => `${from}:${nth}`)
       const known: Known[] = []

@@ -1,7 +1,7 @@
 // Workers in processes that are killed, frozen and partitioned: every effect is stored once, and each entity stays in order.
 // @module-tag slow
 import { setTimeout as sleep } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -84,7 +84,7 @@ test.skipIf(process.platform === 'win32').each(Object.entries(SETUPS))('%s', asy
   const setup = await setUp()
   const workers = [await workerOf(setup, 0), await workerOf(setup, 1), await workerOf(setup, 2)]
   const store = await setup.open()
-  const steps = fc.sample(fc.record({ worker: fc.nat(2), afterMs: fc.nat(60) }), cases(8))
+  const steps = await fc.sample(fc.record({ worker: fc.nat(2), afterMs: fc.nat(60) }), cases(8))
   for (const [index, { worker, afterMs }] of steps.entries()) {
     await store.append([...ENTITIES, ...ENTITIES].map((entity) => ({ entity, fact: 'job' })))
     await sleep(afterMs)

@@ -1,6 +1,6 @@
 // EventfoldDB's calls, as a client that is made from docs/eventfold.proto sees them.
 import { randomUUID } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { fromNativeText } from '../../src/base/errors.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
@@ -74,7 +74,7 @@ describe('Append', () => {
       fc.oneof(json, odd).map((text) => Buffer.from(text)),
     )
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.record({ metadata: bytes, payload: bytes }), { minLength: 1 }),
         async (given) => {
           const stream_id = randomUUID()

@@ -153,7 +153,7 @@ export const requestOf = (name: Name, request: object = {}): Buffer =>
 
 export function messagesIn(name: Name, body: Buffer): object[] {
   const messages: object[] = []
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const end = at + 5 + body.readUInt32BE(at + 1)
     messages.push(METHODS[name].responseDeserialize(body.subarray(at + 5, end)))
     at = end
@@ -210,7 +210,7 @@ export async function served(limits?: Partial<GrpcLimits & { heldBytes: number }
   server.on('connection', (socket) => {
     Object.defineProperty(connection, 'bytesRead', { get: () => socket.bytesRead })
   })
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
     streams.add(stream)
     const right = PERMISSIONS.find((right) => right === (headers.right ?? 'admin'))
     void service.handle(stream, headers, { right, store, connection })

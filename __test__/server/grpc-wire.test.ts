@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { constants } from 'node:http2'
 import { inspect } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { appendRequest } from '../../src/server/eventfold/requests.js'
@@ -58,9 +58,9 @@ describe('bytes of strangers', () => {
     ),
   )
 
-  test('any bytes are read or refused', () => {
+  test('any bytes are read or refused', async () => {
     const readers = [appendRequest, (bytes: Buffer) => plainRequest(bytes, 'name', 'from', 'count')]
-    fc.assert(
+    await fc.assert(
       fc.property(hostile, fc.constantFrom(...readers), (bytes, read) => {
         try {
           read(bytes)
@@ -72,7 +72,7 @@ describe('bytes of strangers', () => {
     )
   })
 
-  test('what another library writes is read, also among unknown fields', () => {
+  test('what another library writes is read, also among unknown fields', async () => {
     const unknown = fc.constantFrom(
       '',
       '7801',
@@ -84,7 +84,7 @@ describe('bytes of strangers', () => {
     const text = fc.string({ unit: anyCharacter })
     const u64 = fc.oneof(fc.bigInt(0n, 2n ** 64n - 1n), fc.maxSafeNat().map(BigInt))
     const safe = (value: bigint) => Math.min(Number(value), Number.MAX_SAFE_INTEGER)
-    fc.assert(
+    await fc.assert(
       fc.property(text, u64, u64, unknown, (name, from, count, more) => {
         const own = METHODS.ReadStream.requestSerialize({
           stream_id: name,
@@ -130,7 +130,7 @@ describe('bytes of strangers', () => {
       'Check',
     )
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         names,
         fc.oneof(
           hostile,
@@ -283,21 +283,15 @@ describe('callers that do not read', () => {
     const names = fc.constantFrom(...(Object.keys(METHODS) as Name[]))
     const codes = fc.constantFrom(constants.NGHTTP2_CANCEL, constants.NGHTTP2_INTERNAL_ERROR)
     await fc.assert(
-      fc.asyncProperty(
-        names,
-        codes,
-        fc.nat(6),
-        fc.boolean(),
-        async (name, code, turns, isWhole) => {
-          const { stream, outcome } = open(name)
-          const request = requestOf(name, { ...appending(A, [proposed()]), max_count: ALL })
-          if (isWhole) stream.end(request)
-          else stream.write(request.subarray(0, 4))
-          for (let turn = 0; turn < turns; turn++) await new Promise(setImmediate)
-          stream.close(code)
-          await outcome()
-        },
-      ),
+      fc.property(names, codes, fc.nat(6), fc.boolean(), async (name, code, turns, isWhole) => {
+        const { stream, outcome } = open(name)
+        const request = requestOf(name, { ...appending(A, [proposed()]), max_count: ALL })
+        if (isWhole) stream.end(request)
+        else stream.write(request.subarray(0, 4))
+        for (let turn = 0; turn < turns; turn++) await new Promise(setImmediate)
+        stream.close(code)
+        await outcome()
+      }),
       cases(200),
     )
     await soon(() => streams.size).toBe(0)

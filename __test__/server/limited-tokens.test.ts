@@ -359,7 +359,7 @@ test('each restriction reads what the whole store has for the same filter', {
   tags: 'slow',
 }, async () => {
   const whole = await openStore(temporaryFolder(), { durability: 'none', segmentMaxBytes: 1 << 20 })
-  for (let n = 0; n < 3000; ) {
+  for (let n = 0; n < 3000;) {
     await whole.append(
       Array.from({ length: 100 }, () => ({
         entity: `t${++n % 3}/e${n % 7}`,

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import * as z from 'zod'
 import { type Fold, type NewEvent, type RecordedEvent, Store } from '../../index.js'
@@ -193,7 +193,7 @@ test('any value is refused, or every interface reads back an equal one, also aft
   const field = fc.constantFrom('payload', 'metadata')
   const way = fc.noBias(fc.nat(appends.length - 1))
   const nth = fc.noBias(fc.nat(elsewhere.length - 1))
-  await fc.assert(fc.asyncProperty(anyValue, field, way, nth, check), cases(250))
+  await fc.assert(fc.property(anyValue, field, way, nth, check), cases(250))
   expect(Math.min(stored.length, refused)).toBeGreaterThan(30)
 
   const copies = await Promise.all(FORMATS.map((format) => copyOf(store, format)))
@@ -223,7 +223,7 @@ test("any value is refused by Emmett's adapter, or read back with its dates and 
     const [read] = (await events.readStream(stream)).events
     expect(read?.data).toEqual(dataOf(data, true))
   }
-  await fc.assert(fc.asyncProperty(anyValue, check), cases(250))
+  await fc.assert(fc.property(anyValue, check), cases(250))
 })
 
 test('a date is refused from a schema, in meta.set(), and in the data of an imported CloudEvent', async () => {

@@ -213,7 +213,7 @@ export async function simulate(given, journal) {
         'sync',
         despiteOutages(() => store.sync()),
       )
-      for (let left = await followers?.catchUp(tracked); left !== undefined; ) {
+      for (let left = await followers?.catchUp(tracked); left !== undefined;) {
         const again = sleep(100).then(() => followers.catchUp(tracked))
         left = await tracked(`waiting for ${left}`, again)
       }

@@ -1,7 +1,7 @@
 // Consumers against a model: random events, and handlers that fail, take long, hang and decide otherwise each time.
 // @module-tag slow
 import { setImmediate } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import {
   type Consumer,
@@ -163,7 +163,7 @@ class Run {
 
 async function checkModel(): Promise<void> {
   allowWarnings('TETRALOG_HANDLER_FAILED')
-  const property = fc.asyncProperty(fc.integer(), (seed) => new Run(seed).all())
+  const property = fc.property(fc.integer(), (seed) => new Run(seed).all())
   await fc.assert(property, cases(40))
 }
 

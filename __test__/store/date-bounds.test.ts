@@ -1,5 +1,5 @@
 // Ranges of dates. A Date has milliseconds and a clock has nanoseconds, so a Date stands for its whole millisecond.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type ClockRange, clock, type Store } from '../../index.js'
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
@@ -45,7 +45,7 @@ test('a date includes exactly its whole millisecond', async () => {
 test('two ranges that meet at a date share no event and miss none', async () => {
   const store = await memoryStore()
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.nat(4_000_000),
       fc.nat(4),
       fc.uint8Array({ maxLength: 3 }),

@@ -81,7 +81,7 @@ test('dead letters are listed in pages, and found by position', async () => {
   const keys = [...Array.from({ length: 60 }, (_, nth) => `e:${nth + 10}`), '\uffee', '😀']
   const { store } = await parking(keys)
   const found: string[] = []
-  for (let before = -1; found.length > before; ) {
+  for (let before = -1; found.length > before;) {
     before = found.length
     const page = await store.consumers.parked('c', { after: found.at(-1), limit: 61 }).toArray()
     expect(page.length).toBeLessThanOrEqual(61)

@@ -387,7 +387,7 @@ describe('more waiting keys than stay in memory', () => {
     await store.close()
     const { consumers } = await openStore(folder)
     expect(await consumers.parked('c').toArray()).toMatchObject([{ key: 'a:0' }])
-    for (let left = KEYS - 1; left > 0; ) {
+    for (let left = KEYS - 1; left > 0;) {
       const { length } = await consumers.receive('c', { limit: KEYS })
       expect(length).toBeGreaterThan(0)
       left -= length

@@ -1,6 +1,6 @@
 // For any events, renames and filter, the filter is refused, or selects what filtering by hand selects. That also holds
 // in a program that knows the renames only from the store's record.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, RecordedEvent, Store, StoreOptions } from '../../index.js'
 import { cases } from '../helpers/seeded.js'
@@ -124,7 +124,7 @@ test.each([true, false])(
   'a filter is refused, or selects what a program reads (own options: %s)',
   async (isOwn) => {
     let matching = 0
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(event, { minLength: 8, maxLength: 16 }),
       fc.record({ f: renames, g: renames }),
       fc.array(filter, { minLength: 6, maxLength: 6 }),

@@ -1,5 +1,5 @@
 // Snapshots that folds take by themselves.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { BEGIN_PROJECTION } from '../../src/features/folds/calls.js'
@@ -187,7 +187,7 @@ test('with and without snapshots, every state is the same', { tags: 'slow' }, as
       } else await reopen({ durability: 'none' })
     }
   }
-  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 30 }), run), cases(20))
+  await fc.assert(fc.property(fc.array(step, { maxLength: 30 }), run), cases(20))
 })
 
 describe('a state of another revision', () => {

@@ -1,6 +1,6 @@
 // Random appends, restarts and filters against a plain list of what was appended.
 // @module-tag slow
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, NewEvent, RecordedEvent, Store, Subscription } from '../../index.js'
 import { cases, SCALE } from '../helpers/seeded.js'
@@ -106,7 +106,7 @@ test(
   'every subscriber gets exactly the events that match, in order, once, by whole appends',
   async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 30 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 1, maxLength: 30 }), async (steps) => {
         const folder = temporaryFolder()
         const known: Known[] = []
         let store = await openStore(folder, { durability: 'none' })

@@ -1,5 +1,5 @@
 // Globs and ids, in every call that takes a filter.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Filter, type Fold, type Store, uuidFrom } from '../../index.js'
 import { refusedArgument, rejected, rejectedArgument } from '../helpers/refusals.js'
@@ -171,7 +171,7 @@ test('globs match what regular expressions do, in index files and in memory', as
     .string({ unit: fc.constantFrom(...'aaa/🙂*?\\'), minLength: 1, maxLength: 4 })
     .filter((text) => !text.endsWith('*'))
   const event = fc.record({ entity: name, fact: name, scope: fc.oneof(name, fc.constant('')) })
-  const events = fc.sample(event, { ...cases(1), numRuns: 200 })
+  const events = await fc.sample(event, { ...cases(1), numRuns: 200 })
   const folder = temporaryFolder()
   const before = await openStore(folder, { durability: 'none' })
   await before.append(events.slice(0, 100))
@@ -180,7 +180,7 @@ test('globs match what regular expressions do, in index files and in memory', as
   await store.append(events.slice(100))
   const globs = fc.array(glob, { minLength: 1, maxLength: 2 })
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.subarray([...KEYS], { minLength: 1, maxLength: 2 }),
       globs,
       async (keys, anyOf) => {

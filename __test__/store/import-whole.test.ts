@@ -84,7 +84,7 @@ test.each([
 ])('endless %s are refused', { tags: 'slow' }, async (_, start, byte) => {
   async function* endless() {
     yield start
-    for (const filler = Buffer.alloc(1 << 20, byte); ; ) yield filler
+    for (const filler = Buffer.alloc(1 << 20, byte); ;) yield filler
   }
   await expect((await memoryStore()).import(endless())).rejects.toMatchObject({
     code: 'ERR_IMPORT',

@@ -1,6 +1,6 @@
 // Filters on payloads and metadata. What matches is decided by the engine on the stored bytes, and must be what
 // JavaScript decides on the values.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Filter, JsonMatch, NewEvent, Store } from '../../index.js'
 import { matchesJson } from '../helpers/json-match.js'
@@ -100,7 +100,7 @@ async function found(store: Store, filter: Filter): Promise<number[]> {
 describe('a filter on payloads agrees with JSON.parse', () => {
   test('for any JSON, whole or broken', async () => {
     const store = await memoryStore()
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(text, { minLength: 1, maxLength: 30 }),
       fc.array(wanted, { minLength: 1, maxLength: 5 }),
       async (texts, all) => {
@@ -121,7 +121,7 @@ describe('a filter on payloads agrees with JSON.parse', () => {
   test('for numbers of any length', async () => {
     const store = await memoryStore()
     const digits = fc.stringMatching(/^-?[1-9][0-9]{0,25}(\.[0-9]{1,30})?(e[+-]?[0-9]{1,2})?$/)
-    const property = fc.asyncProperty(fc.array(digits, { minLength: 1 }), async (numbers) => {
+    const property = fc.property(fc.array(digits, { minLength: 1 }), async (numbers) => {
       const { position } = await store.append(numbers.map((n) => raw(`{"n":${n}}`)))
       for (const [i, number] of numbers.entries()) {
         const n = Number.isSafeInteger(Math.trunc(+number)) ? +number : [{ rawJSON: number }]

@@ -1,6 +1,6 @@
 // Numbers that a double cannot hold keep all their digits in filters, deletions, schemas and imports.
 import { Readable } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import * as z from 'zod'
 import type { Filter, Store } from '../../index.js'
@@ -169,9 +169,9 @@ describe('an import', () => {
   })
 })
 
-test('JSON without long numbers is parsed and indented as by the platform', () => {
+test('JSON without long numbers is parsed and indented as by the platform', async () => {
   const small = fc.jsonValue().filter((value) => !/\d{16}|e\+/.test(JSON.stringify(value)))
-  fc.assert(
+  await fc.assert(
     fc.property(small, (value) => {
       const json = JSON.stringify([value, `:${ADA}`, '\\"'])
       expect(parseExact(json)).toEqual(JSON.parse(json))

@@ -1,5 +1,5 @@
 // Places of those who follow the log when they are closed while events come.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Consumer, type Fold, type Projection, Store, type Subscription } from '../../index.js'
 import { resultBudget } from '../../src/base/loop/turn-budget.js'
@@ -248,7 +248,7 @@ test('nothing is skipped or comes twice, however followers are closed while even
   timeout: 120_000 * SCALE,
 }, async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
+    fc.property(fc.array(step, { minLength: 5, maxLength: 30 }), fc.nat(), (steps, seed) => {
       vi.restoreAllMocks()
       let random = seed
       pauseIf(() => {

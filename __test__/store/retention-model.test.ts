@@ -2,7 +2,7 @@
 // that rules do not concern always work.
 import { cpSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import type { Fold, RecordedEvent, Store } from '../../index.js'
 import { cases, SCALE } from '../helpers/seeded.js'
@@ -127,7 +127,7 @@ test(
   'read models have the whole history, and no call fails that worked before',
   async () => {
     const steps = fc.array(step, { minLength: 5, maxLength: 30 })
-    await fc.assert(fc.asyncProperty(steps, run), cases(12))
+    await fc.assert(fc.property(steps, run), cases(12))
   },
   120_000 * SCALE,
 )

@@ -1,7 +1,7 @@
 // Callers get a read-only view of a projection's state.
 import { deepStrictEqual } from 'node:assert'
 import { inspect } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { copyState, type Fold, type Store } from '../../index.js'
 import { refusedArgument } from '../helpers/refusals.js'
@@ -117,7 +117,7 @@ test('any state reads, prints and copies like its view', async () => {
     expect([JSON.stringify(view), inspect(view)]).toEqual([JSON.stringify(state), inspect(state)])
     expect(view).toEqual(state)
   }
-  await fc.assert(fc.asyncProperty(fc.anything(kinds), check), cases(50))
+  await fc.assert(fc.property(fc.anything(kinds), check), cases(50))
 })
 
 test('a part of a view can be appended', async () => {

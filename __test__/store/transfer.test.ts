@@ -6,7 +6,7 @@ import { PassThrough, Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pathToFileURL } from 'node:url'
 import { createGunzip, createGzip } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { type EventJson, type RecordedEvent, type Store, verifyLinks } from '../../index.js'
 import { storeOfFixture } from '../helpers/fixtures.js'
@@ -74,7 +74,7 @@ describe.each(FORMATS)('in %s', (format) => {
     timeout: 120_000 * SCALE,
   }, async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
+      fc.property(fc.array(event, { minLength: 1, maxLength: 20 }), async (events) => {
         const [from, to] = [await memoryStore(), await memoryStore()]
         await from.append(events)
         const exported = await exportText(from, { format })

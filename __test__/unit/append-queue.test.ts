@@ -165,7 +165,7 @@ describe('appends', () => {
     const promises = Array.from({ length: 1000 }, (_, i) =>
       queue.append(event('e'), undefined).then(() => {
         order.push(i)
-        for (const until = performance.now() + 0.02; performance.now() < until; );
+        for (const until = performance.now() + 0.02; performance.now() < until;);
       }),
     )
     const later = queue.append(event('e'), undefined).then(() => order.push(1000))

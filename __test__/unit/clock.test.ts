@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { clock } from '../../src/log/codec/clock.js'
 import { refusedArgument } from '../helpers/refusals.js'
@@ -12,9 +12,9 @@ test('dates, milliseconds and nanoseconds give the same clock', () => {
   expect(clock.fromNs(1n)).toEqual(Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1))
 })
 
-test('clocks keep nanoseconds, and order as their numbers do', () => {
+test('clocks keep nanoseconds, and order as their numbers do', async () => {
   const ns = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
-  fc.assert(
+  await fc.assert(
     fc.property(ns, ns, (a, b) => {
       expect(clock.toNs(clock.fromNs(a))).toBe(a)
       expect(clock.compare(clock.fromNs(a), clock.fromNs(b))).toBe(a < b ? -1 : a > b ? 1 : 0)

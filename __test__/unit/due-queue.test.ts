@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type DueEntry, DueQueue } from '../../src/log/state/due-queue.js'
 import { cases } from '../helpers/seeded.js'
@@ -24,7 +24,7 @@ function savedQueue() {
 const sorted = (entries: DueEntry[]) => entries.sort((a, b) => a[0] - b[0] || a[1] - b[1])
 
 test('a queue returns its entries by due time, through saves and crashes, and leaves no page behind', async () => {
-  const property = fc.asyncProperty(fc.nat(), async (seed) => {
+  const property = fc.property(fc.nat(), async (seed) => {
     const [random, { pages, open, save }] = [randomOf(seed), savedQueue()]
     let [queue, model, saved, position] = [open(), [] as DueEntry[], [] as DueEntry[], 0]
     for (let step = 0; step < 30; step++) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { eventTextsOf } from '../../src/features/transfer/event-texts.js'
 import { withoutSpaces } from '../../src/features/transfer/json-text.js'
@@ -25,8 +25,8 @@ const changed = fc
   .map(([text, at, cut, put]) => [...text].toSpliced(at % text.length, cut, ...put).join(''))
 const soup = fc.array(signs).map((all) => all.join(''))
 
-test('the scanner agrees with JSON.parse(), however often it pauses', () => {
-  fc.assert(
+test('the scanner agrees with JSON.parse(), however often it pauses', async () => {
+  await fc.assert(
     fc.property(fc.oneof(valid, changed, soup), fc.nat(9), (text, step) => {
       const scanner = new JsonScanner(Buffer.from(text))
       let verdict: boolean | undefined
@@ -56,8 +56,8 @@ test('the members of the outermost object are found, with their numbers of value
   ])
 })
 
-test('only spaces outside of strings are removed', () => {
-  fc.assert(
+test('only spaces outside of strings are removed', async () => {
+  await fc.assert(
     fc.property(valid, (text) => {
       expect(withoutSpaces(text)).toBe(JSON.stringify(JSON.parse(text)))
     }),
@@ -65,8 +65,8 @@ test('only spaces outside of strings are removed', () => {
   )
 })
 
-test('JSON is respelled as parsing and serialising it would', () => {
-  fc.assert(
+test('JSON is respelled as parsing and serialising it would', async () => {
+  await fc.assert(
     fc.property(valid, (text) => {
       const spelling = respelled(text, false, (digits) => JSON.stringify(Number(digits)))
       expect(spelling).toBe(JSON.stringify(JSON.parse(text)))
@@ -97,7 +97,7 @@ async function split(text: string, size: number): Promise<unknown[]> {
 
 test('events are found whole, on their lines, wherever the chunks end', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(valid, { maxLength: 3 }), fc.nat(8), async (values, size) => {
+    fc.property(fc.array(valid, { maxLength: 3 }), fc.nat(8), async (values, size) => {
       const events = values.map((value) => `{"a":${value}}`)
       const lineOf = (nth: number) => ['', ...events.slice(0, nth)].join('\n').split('\n').length
       const expected = events.map((event, nth) => [event, lineOf(nth), 1])
@@ -109,7 +109,7 @@ test('events are found whole, on their lines, wherever the chunks end', async ()
 
 test('the first error of a text does not depend on where the chunks end', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.oneof(changed, soup), fc.nat(8), async (value, size) => {
+    fc.property(fc.oneof(changed, soup), fc.nat(8), async (value, size) => {
       const text = `{"a":${value}}\n{}`
       expect(await split(text, size + 1)).toEqual(await split(text, 1 << 20))
     }),

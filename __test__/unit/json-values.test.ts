@@ -1,7 +1,7 @@
 // Every value is stored as JSON.stringify gives it, or refused with the reason. These tests try the kinds of values
 // whose JSON depends on more than their properties.
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, test } from 'vitest'
 import { TetralogError } from '../../src/base/errors.js'
 import { JsonWriter } from '../../src/log/codec/json.js'
@@ -190,7 +190,7 @@ describe('is stored as JSON.stringify gives it:', () => {
     )
   })
 
-  test('a value made of such values, unless it is refused', () => {
+  test('a value made of such values, unless it is refused', async () => {
     const leaves = [...stored, ...refused].map(([, make]) =>
       fc.constant(make).map((make) => make()),
     )
@@ -204,7 +204,7 @@ describe('is stored as JSON.stringify gives it:', () => {
       ),
     }))
     let whole = 0
-    fc.assert(
+    await fc.assert(
       fc.property(value, (value) => {
         let text: string
         try {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { JsonWriter } from '../../src/log/codec/json.js'
 import { Packer } from '../../src/log/codec/packer.js'
@@ -13,8 +13,8 @@ function write(value: unknown): string {
 }
 
 describe('JSON', () => {
-  test('of any value is what JSON.stringify gives', () => {
-    fc.assert(
+  test('of any value is what JSON.stringify gives', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 5, stringUnit: anyCharacter }), (value) => {
         expect(write(value)).toBe(JSON.stringify(value))
       }),
@@ -22,9 +22,9 @@ describe('JSON', () => {
     )
   })
 
-  test('of strings and keys is what JSON.stringify gives, escapes and half pairs too', () => {
+  test('of strings and keys is what JSON.stringify gives, escapes and half pairs too', async () => {
     const units = fc.array(fc.integer({ min: 0, max: 0xffff }), { maxLength: 80 })
-    fc.assert(
+    await fc.assert(
       fc.property(units, (codes) => {
         const text = String.fromCharCode(...codes)
         expect(write({ [text]: text })).toBe(JSON.stringify({ [text]: text }))
@@ -40,10 +40,10 @@ describe('JSON', () => {
     expect(write(texts) === JSON.stringify(texts)).toBe(true)
   })
 
-  test('of numbers is what JSON.stringify gives', () => {
+  test('of numbers is what JSON.stringify gives', async () => {
     const some = [0, -0, 1, 9, 10, 99, 100, 999_999, 1_000_000, -1, 1e21, 5e-324, 2 ** 53, 0.1]
     for (const number of some) expect(write(number)).toBe(JSON.stringify(number))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), (number) => {
         expect(write([number])).toBe(JSON.stringify([number]))
       }),

@@ -54,7 +54,7 @@ describe('a reading', () => {
 
   const numbers = (count: number) => Array.from({ length: count }, (_, index) => index)
   const holdThread = (ms: number) => {
-    for (const until = performance.now() + ms; performance.now() < until; );
+    for (const until = performance.now() + ms; performance.now() < until;);
   }
 
   test.each([

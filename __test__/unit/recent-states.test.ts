@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { cloneState, cloneToFold } from '../../src/features/folds/cloning.js'
 import { type RecentState, RecentStates } from '../../src/log/recent-states.js'
@@ -38,7 +38,7 @@ test('a sparse array is copied with its holes', () => {
   expect(cloneState(sparse)?.state).toStrictEqual(sparse)
 })
 
-test('a copy equals its state', () => {
+test('a copy equals its state', async () => {
   const states = fc.anything({
     withMap: true,
     withSet: true,
@@ -47,7 +47,7 @@ test('a copy equals its state', () => {
     withSparseArray: true,
     maxDepth: 3,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(states, (state) => {
       const clone = cloneState(state)
       fc.pre(clone !== undefined)

@@ -8,7 +8,7 @@ import { batchSize, fillStore } from '../contenders/subjects.js'
 import { EventSource, type WorkloadEvent } from '../workload.js'
 
 /** The number of events in the store that is read. */
-export const filledEvents = inject('isSmoke') ? 5000 : 500_000
+export const filledEvents = inject('mode') === 'smoke' ? 5000 : 500_000
 
 const newPath = (): string => mkdtempSync(join(inject('folder'), 'store-'))
 

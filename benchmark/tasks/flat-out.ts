@@ -58,7 +58,7 @@ export async function flatOut({ path, manner, seconds, pace }: FlatOut) {
   let made = 0
   // All loops take from one source, because expected versions follow the order of the calls.
   const loop = async () => {
-    for (let asked = started; asked - started < seconds * 1000; ) {
+    for (let asked = started; asked - started < seconds * 1000;) {
       const early = started + (made / pace) * 1000 - asked
       if (early > 1) await sleep(early)
       made += size

@@ -94,7 +94,7 @@ function repeatedBatches(events: Events): Events[] {
 }
 
 async function makeObjects(count: number): Promise<void> {
-  for (let position = 0; position < count; ) {
+  for (let position = 0; position < count;) {
     const bytes = new Uint8Array(objectsAtOnce * payloadBytes)
     const events = Array.from({ length: objectsAtOnce }, (_, index) => {
       const at = index * payloadBytes

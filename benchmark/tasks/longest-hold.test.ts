@@ -51,7 +51,7 @@ describe('the time of a thread', () => {
 test('a busy loop is seen as long as it is', async () => {
   const hold = await longestHold(async () => {
     await new Promise((resolve) => setTimeout(resolve, 5))
-    for (const until = performance.now() + 20; performance.now() < until; );
+    for (const until = performance.now() + 20; performance.now() < until;);
   })
   expect(hold.gap).toBeGreaterThanOrEqual(20)
   expect(hold.own).toBeGreaterThan(1)

@@ -21,9 +21,9 @@ export const ENTRIES = Object.entries(manifest.exports).flatMap(([subpath, targe
 
 /** The settings with which TypeDoc and API Extractor read the built declarations. */
 export const COMPILER_OPTIONS = {
-  target: 'es2022',
+  target: 'esnext',
   module: 'nodenext',
-  lib: ['es2023', 'es2024.string', 'esnext.disposable'],
+  lib: ['esnext'],
   types: ['node'],
   strict: true,
   skipLibCheck: true,

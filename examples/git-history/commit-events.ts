@@ -5,13 +5,7 @@ import type { Change, Commit } from './log-parser.js'
 import { entityOf, escapePath, scopeOf } from './path-names.js'
 
 export type FileFact =
-  | 'added'
-  | 'modified'
-  | 'deleted'
-  | 'renamed'
-  | 'copied'
-  | 'type-changed'
-  | 'changed'
+  'added' | 'modified' | 'deleted' | 'renamed' | 'copied' | 'type-changed' | 'changed'
 
 export type FilePayload = {
   readonly commit: string

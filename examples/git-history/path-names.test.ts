@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { cases } from '../../__test__/helpers/seeded.js'
 import { entityOf, escapePath, scopeOf, unescapePath } from './path-names.js'
@@ -38,10 +38,10 @@ describe('a path', () => {
     expect(escapePath('a*/b**')).toBe('a%2A/b*%2A')
   })
 
-  test('is turned back exactly, whatever its bytes are', () => {
+  test('is turned back exactly, whatever its bytes are', async () => {
     const byte = fc.integer({ min: 1, max: 255 }).map((code) => String.fromCharCode(code))
     const piece = fc.oneof(byte, fc.constantFrom('%', '*', '/', '%2A', '\xe9', raw('é')))
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(piece).map((pieces) => pieces.join('')),
         (path) => {

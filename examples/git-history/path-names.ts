@@ -43,7 +43,7 @@ function escapeBytes(rawPath: string): string {
   const bytes = Buffer.from(rawPath, 'latin1')
   if (isUtf8(bytes)) return bytes.toString('utf8').replaceAll('%', '%25')
   let text = ''
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const length = lengthOfCharacter(bytes, start)
     const character = bytes.subarray(start, start + length)
     const keep = isUtf8(character) && character[0] !== 0x25

@@ -174,7 +174,7 @@ function observe(name: string, told: Told): () => void {
     asyncEnd: finish,
     error: () => {},
   }
-  const channel = tracingChannel<string, Trace>(`tetralog:${name}`)
+  const channel = tracingChannel<Trace>(`tetralog:${name}`)
   channel.subscribe(listeners)
   return () => channel.unsubscribe(listeners)
 }

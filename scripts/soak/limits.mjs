@@ -47,7 +47,7 @@ async function ask(url, request) {
 async function tooManyConnections(url) {
   const sockets = []
   try {
-    for (const end = Date.now() + GATHER_MS; sockets.length <= LIMITS.connections; ) {
+    for (const end = Date.now() + GATHER_MS; sockets.length <= LIMITS.connections;) {
       if (Date.now() > end) return TOO_SLOW
       const wave = Array.from({ length: WAVE }, () => sendText(url, get('/session')))
       sockets.push(...wave)

@@ -22,7 +22,7 @@ import type {
 } from '../types/index.js'
 import { now } from './platform.js'
 
-type Channel<T extends object> = TracingChannel<unknown, T>
+type Channel<T extends object> = TracingChannel<T, unknown>
 type MutableTrace<T> = { -readonly [K in keyof T]: T[K] }
 
 const channel = <T extends object>(name: string): Channel<T> => tracingChannel(`tetralog:${name}`)

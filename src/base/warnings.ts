@@ -13,10 +13,7 @@ const inOneLine = (text: string): string =>
  * of a call's result.
  */
 type WarningCode =
-  | 'TETRALOG_PROBLEM'
-  | 'TETRALOG_PROBLEM_ENDED'
-  | 'TETRALOG_HANDLER_FAILED'
-  | 'TETRALOG_BUG'
+  'TETRALOG_PROBLEM' | 'TETRALOG_PROBLEM_ENDED' | 'TETRALOG_HANDLER_FAILED' | 'TETRALOG_BUG'
 
 export function warn(code: WarningCode, message: string, detail?: string): void {
   emitWarning(inOneLine(message), {

@@ -73,7 +73,7 @@ export class BucketHistory {
 
   /** Returns the newest manifest, or undefined if the prefix has no backup. */
   async newest(): Promise<KeyedManifest | undefined> {
-    for (let key = await this.newestKey(); key !== undefined; ) {
+    for (let key = await this.newestKey(); key !== undefined;) {
       const manifest = await this.manifest(key)
       if (manifest !== undefined) return manifest
       // The writer may have put a newer manifest and deleted this one since the listing.

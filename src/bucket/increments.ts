@@ -107,7 +107,7 @@ export class Increments {
       if (replacesState) state = undefined
       const ranges: AppendedRange[] = []
       const parts: Uint8Array[] = []
-      for (let room = PART_BYTES; files[0] !== undefined && room > 0; ) {
+      for (let room = PART_BYTES; files[0] !== undefined && room > 0;) {
         const [unsent] = files
         const { offset } = unsent
         const { name, salt } = unsent.file

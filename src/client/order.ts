@@ -22,7 +22,7 @@ export class AppendOrder {
    */
   async after(entities: readonly unknown[]): Promise<void> {
     for (const earlier of new Set(entities.flatMap((entity) => this.#newest.get(entity) ?? []))) {
-      for (let missing = 0; !earlier.isOver && missing < MISSING_BEATS; ) {
+      for (let missing = 0; !earlier.isOver && missing < MISSING_BEATS;) {
         const { beats } = earlier
         await sleep(BEAT_MS, undefined, earlier.ended)
         missing = earlier.beats === beats ? missing + 1 : 0

@@ -247,7 +247,7 @@ export class HttpTransport {
       this.hasStreams = hasStream(response)
       request.onResponse?.(response.headers)
       const texts = textsOf(response, watched)
-      for (let rest = ''; !isComplete; ) {
+      for (let rest = ''; !isComplete;) {
         const { done, value } = await texts.next()
         if (done) throw new Error('its response was cut off')
         const lines = value.split('\n')

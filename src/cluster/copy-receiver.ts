@@ -69,7 +69,7 @@ export async function receiveCopy(
     await mkdir(dirname(path), { recursive: true })
     const file = await open(path, 'wx')
     try {
-      for (let left = head.bytes; left > 0; ) {
+      for (let left = head.bytes; left > 0;) {
         const piece = await incoming.piece(left)
         sum.update(piece)
         await file.writeFile(piece)

@@ -26,7 +26,7 @@ export async function* reportsIn({ journal, keys }: KeyedJournal): AsyncGenerato
   let isPruned = false
   for (let end = last, step = FIRST_STEP; end > 0 && !isPruned; end -= step, step *= 2) {
     const found: NodeReport[] = []
-    for (let after = Math.max(end - step, 0); after < end; ) {
+    for (let after = Math.max(end - step, 0); after < end;) {
       const entries = await journal.read(after)
       isPruned ||= entries[0]?.n !== after + 1
       after = entries.at(-1)?.n ?? end

@@ -111,7 +111,7 @@ export class Replica {
     const askedAt = now()
     const last = await this.lastIndex()
     this.known = last
-    for (let empty = 0; this.appliedIndex.n < last; ) {
+    for (let empty = 0; this.appliedIndex.n < last;) {
       if (await this.applyNext()) {
         empty = 0
         onStep?.()

@@ -53,7 +53,7 @@ export class Tickets {
     try {
       await unlessAborted(this.#state.set('node', own, PRESENT, -1), signal)
       await this.changed(own)
-      for (let queue = this.#queues.get(prefix); queue?.tickets.has(own); ) {
+      for (let queue = this.#queues.get(prefix); queue?.tickets.has(own);) {
         const [first = own] = queue.tickets
         if (first === own) break
         const leftMs = queue.firstSince + HOLD_MS - now()

@@ -8,8 +8,7 @@ import type { AnyStored } from './events.js'
 import type { Processor } from './types.js'
 
 type Result =
-  | { readonly type?: string; readonly reason?: string; readonly error?: unknown }
-  | undefined
+  { readonly type?: string; readonly reason?: string; readonly error?: unknown } | undefined
 
 /**
  * The result of a delivery. `isLast` means that the processor asked to stop after the event. If the event is not

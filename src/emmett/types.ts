@@ -41,10 +41,7 @@ export type Stored<E = EmmettEvent, Position = bigint> = E & {
  * if it has none.
  */
 export type Expectation =
-  | bigint
-  | 'STREAM_EXISTS'
-  | 'STREAM_DOES_NOT_EXIST'
-  | 'NO_CONCURRENCY_CHECK'
+  bigint | 'STREAM_EXISTS' | 'STREAM_DOES_NOT_EXIST' | 'NO_CONCURRENCY_CHECK'
 
 /** The options for reading a stream. `Old` is the type of the stored events, and `E` their type after upcasting. */
 export interface StreamRead<E, Old = E> {

@@ -316,7 +316,7 @@ async function connectionOf(
     let [total, next] = [0, after + 1]
     const fitting = () =>
       Math.floor(Math.min((maxBytes - total) / largest, (READ_MAX_BYTES - total) / ITEM_MAX_BYTES))
-    for (let count = fitting() > 1 ? 2 : 1; count > 0 && items.length < READ_MAX_ITEMS; ) {
+    for (let count = fitting() > 1 ? 2 : 1; count > 0 && items.length < READ_MAX_ITEMS;) {
       const asked = Array.from({ length: count }, (_, index) =>
         get({ seq: next + index, ...(items.length + index === 0 && { next_by_subj: subject }) }),
       )

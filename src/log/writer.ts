@@ -5,13 +5,7 @@ import type { Permission } from '../base/permissions.js'
 
 /** The part of the store that a value belongs to. */
 export type StateKind =
-  | 'meta'
-  | 'snapshot'
-  | 'consumer'
-  | 'waiting'
-  | 'retention'
-  | 'model'
-  | 'node'
+  'meta' | 'snapshot' | 'consumer' | 'waiting' | 'retention' | 'model' | 'node'
 
 /** A value to be set, or to be removed if it is undefined. */
 export interface NewValue {

@@ -23,13 +23,7 @@ export type EngineCall =
 
 /** The members that are available synchronously. Over RPC, they are as recent as the server's last reply. */
 type CachedMember =
-  | 'info'
-  | 'newest'
-  | 'deletionEpoch'
-  | 'expiries'
-  | 'hasExpired'
-  | 'hasLost'
-  | 'catchUpNow'
+  'info' | 'newest' | 'deletionEpoch' | 'expiries' | 'hasExpired' | 'hasLost' | 'catchUpNow'
 
 /** Synchronous shortcuts that only the addon has. They avoid a switch to another thread when the data is at hand. */
 type FastPath =

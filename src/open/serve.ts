@@ -199,7 +199,7 @@ function startServer(
       ? new RpcConnection(new Channel(overPort(port1), LOCAL_MAX_BYTES), terms)
       : undefined
   let reason: Error | undefined
-  worker.on('error', (error) => {
+  worker.on('error', (error: Error) => {
     reason = error
   })
   const ended = new Promise((resolve) => worker.on('exit', resolve))

@@ -2,7 +2,7 @@
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
-import type { TransferListItem, Worker } from 'node:worker_threads'
+import type { Transferable, Worker } from 'node:worker_threads'
 import { requireInstalled } from '../base/installed.js'
 import { emitWarning, getBuiltinModule } from '../base/platform.js'
 
@@ -59,7 +59,7 @@ export const childThreads = new Set<() => Promise<void>>()
 export function startThread(
   name: keyof typeof PROGRAMS,
   workerData: unknown,
-  transferList: TransferListItem[] = [],
+  transferList: Transferable[] = [],
 ): Worker {
   // The program's Node.js options, such as loaders and `--input-type`, must not apply to these threads. The exception
   // is Yarn Plug'n'Play, which needs its loader to find packages.

@@ -11,9 +11,7 @@ import type { StoreContext } from '../log/context.js'
 import type { Problem } from '../types/index.js'
 
 type Question =
-  | { readonly subjects: readonly string[] }
-  | { readonly boundTo: string | undefined }
-  | 'problems'
+  { readonly subjects: readonly string[] } | { readonly boundTo: string | undefined } | 'problems'
 type Reply<T> = { readonly value: T } | { readonly error: ErrorData }
 
 /** Returns a port for the functions below. It closes when the thread that it is transferred to ends. */

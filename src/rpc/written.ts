@@ -20,7 +20,7 @@ export const afterRetry = (error: ErrorData): ErrorData =>
 /** Applies `afterRetry()` to each error in the packed outcomes of appends. */
 export function outcomesAfterRetry(bytes: Uint8Array): Uint8Array {
   const parts: Uint8Array[] = []
-  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; ) {
+  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd;) {
     const { offset, sequence } = outcomes
     const error = outcomes.failed ? toData(outcomes.error()) : undefined
     outcomes.next()

@@ -39,7 +39,7 @@ export function withRepeats(
   }
 
   const parts: (Uint8Array | Promise<Uint8Array>)[] = []
-  for (const each = new Outcomes(outcomes); !each.atEnd; ) {
+  for (const each = new Outcomes(outcomes); !each.atEnd;) {
     const { offset, sequence, failed } = each
     const reviewing = failed ? duplicateOf(parts.length, sequence, each.error()) : undefined
     each.next()

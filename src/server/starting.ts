@@ -30,7 +30,8 @@ function answer(
 ): void {
   const { status, headers, body } = request.url?.split('?')[0] === '/health/live' ? LIVE : STARTING
   request.resume()
-  response.writeHead(status, headers).end(body)
+  // Both kinds of response take these arguments, but their overloads have no signature in common.
+  ;(response as ServerResponse).writeHead(status, headers).end(body)
 }
 
 const RESPONDER: Responder = {

@@ -11,12 +11,7 @@
  * - `'unconfigured'`: the store or the call needs a bucket, but the options name none.
  */
 export type BucketReason =
-  | 'unreachable'
-  | 'refused'
-  | 'locked'
-  | 'diverged'
-  | 'missing'
-  | 'unconfigured'
+  'unreachable' | 'refused' | 'locked' | 'diverged' | 'missing' | 'unconfigured'
 
 /** The credentials that sign requests to S3. */
 export interface BucketCredentials {

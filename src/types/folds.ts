@@ -378,12 +378,7 @@ export interface ProjectOptions {
 
 /** The values that a view hands out as they are, or as copies. */
 type StateLeaf =
-  | string
-  | number
-  | bigint
-  | Date
-  | ArrayBufferView
-  | ((...given: never[]) => unknown)
+  string | number | bigint | Date | ArrayBufferView | ((...given: never[]) => unknown)
 
 /**
  * A projection's state as callers get it: a live view that is read-only at every depth. An attempt to change it throws

@@ -89,9 +89,7 @@ export interface Subscription<E extends EventType = EventType>
  * For a command that appended nothing, it waits for the head.
  */
 export type UpToTarget =
-  | Pick<Receipt, 'lastPosition'>
-  | { readonly receipt: Receipt | undefined }
-  | number
+  Pick<Receipt, 'lastPosition'> | { readonly receipt: Receipt | undefined } | number
 
 /** The options of `upTo()`. */
 export interface UpToOptions {

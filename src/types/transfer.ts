@@ -60,18 +60,11 @@ export interface TransferOptions extends BackupOptions {
  * A file or stream may be compressed with zstd or gzip.
  */
 export type ImportSource<E extends EventType = EventType> =
-  | string
-  | URL
-  | Iterable<ImportItem<E>>
-  | AsyncIterable<ImportItem<E>>
+  string | URL | Iterable<ImportItem<E>> | AsyncIterable<ImportItem<E>>
 
 /** One item of an iterable source: a chunk of a file, or an event. */
 type ImportItem<E extends EventType> =
-  | string
-  | Uint8Array
-  | ImportedEvent<E>
-  | RecordedEvent<E>
-  | EventJson
+  string | Uint8Array | ImportedEvent<E> | RecordedEvent<E> | EventJson
 
 /** A new event whose clock may also be an ISO 8601 time, and whose id may be any text or number. */
 type ImportedEvent<E extends EventType> = E extends ErasedMarker

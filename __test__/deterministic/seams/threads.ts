@@ -57,7 +57,7 @@ function isSettled(): boolean {
 
 /** A thread also looks idle during a short timed wait, so a caller that knows of unfinished work passes `isDone`. */
 export function settle(isDone = () => true): void {
-  for (const until = performance.now() + TIMEOUT_MS; !(isDone() && isSettled()); ) {
+  for (const until = performance.now() + TIMEOUT_MS; !(isDone() && isSettled());) {
     if (performance.now() > until) throw new Error("The engine's threads never become idle.")
     Atomics.wait(pause, 0, 0, 0.02)
   }

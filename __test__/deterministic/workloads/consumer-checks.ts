@@ -64,7 +64,7 @@ class Checks {
     const deliveries = () => model.events.reduce((sum, one) => sum + one.deliveries.length, 0)
     let parked: Parked[] = []
     // A success can unpark other keys, so this continues until two rounds have had no delivery.
-    for (let quiet = 0; quiet < 2; ) {
+    for (let quiet = 0; quiet < 2;) {
       const before = deliveries()
       await this.#catchUp()
       parked = await this.#parked()

@@ -1,6 +1,6 @@
 // A KurrentDB node to import from, with a log such as only KurrentDB has.
 import { once } from 'node:events'
-import { createServer, type OutgoingHttpHeaders } from 'node:http2'
+import { createServer, type OutgoingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { onTestFinished } from 'vitest'
 import { uuidFrom } from '../../../index.js'
@@ -81,7 +81,7 @@ export async function sourceWith(rows: Row[]) {
     return [NOTHING, STATUS.NOT_FOUND, { exception: 'not-leader', ...leader }]
   }
 
-  const server = createServer().on('stream', async (stream, headers) => {
+  const server = createServer().on('stream', async (stream: ServerHttp2Stream, headers) => {
     const [request] = await once(
       stream.on('error', () => {}),
       'data',

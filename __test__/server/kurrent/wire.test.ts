@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { fromJSON, type MessageTypeDefinition } from '@grpc/proto-loader'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { Frames } from '../../../src/server/grpc/frames.js'
 import { ProtoWriter } from '../../../src/server/grpc/protobuf.js'
@@ -74,7 +74,7 @@ test('the expected length of a field does not change its bytes', () => {
   }
 })
 
-test('the codec agrees with protobuf.js', () => {
+test('the codec agrees with protobuf.js', async () => {
   const fields = {
     big: { type: 'int64', id: 1 },
     zigzag: { type: 'sint64', id: 15 },
@@ -108,7 +108,7 @@ test('the codec agrees with protobuf.js', () => {
     real: fc.double({ noNaN: true }),
     texts: fc.array(text, { minLength: 1, maxLength: 3 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(values, (inner) => {
       const bytes = theirs.serialize({ inner: { ...inner, big: String(inner.big) } })
       expect(ours.decode(bytes)).toEqual({ inner })
@@ -116,14 +116,14 @@ test('the codec agrees with protobuf.js', () => {
     }),
     cases(200),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uuid(), (id) => textOf(Uuid.decode(Uuid.encode(uuidOf(id, true)))) === id),
     cases(100),
   )
 })
 
-test('messages are found wherever their bytes are cut', () => {
-  fc.assert(
+test('messages are found wherever their bytes are cut', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array()), fc.integer({ min: 1, max: 40 }), (messages, size) => {
       const bytes = Buffer.concat(messages.map((one) => prefixed(one)))
       const frames = new Frames(MIB)
@@ -199,7 +199,7 @@ const mutants = fc
 
 test('an appended event is read as its table says, whatever its bytes are', {
   tags: 'slow',
-}, () => {
+}, async () => {
   const byHand = schema.message({ event: [1, ProposedEvent] })
   const byTable = schema.message({ event: [1, ProposedFields] })
   const outcome = (type: typeof byHand, bytes: Buffer) => {
@@ -217,7 +217,7 @@ test('an appended event is read as its table says, whatever its bytes are', {
     metadata: fc.uint8Array(),
     data: fc.uint8Array(),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(events, edits, (event, changes) => {
       const bytes = edited(byTable.encode({ event }), changes)
       expect(outcome(byHand, bytes)).toEqual(outcome(byTable, bytes))
@@ -226,8 +226,8 @@ test('an appended event is read as its table says, whatever its bytes are', {
   )
 })
 
-test('a mutated message is decoded or refused with a status', () => {
-  fc.assert(
+test('a mutated message is decoded or refused with a status', async () => {
+  await fc.assert(
     fc.property(mutants, ({ decode, bytes }) => {
       try {
         return typeof decode(bytes) === 'object'
@@ -242,7 +242,7 @@ test('a mutated message is decoded or refused with a status', () => {
 test('the server answers mutated requests without failing', async () => {
   const { client } = await withClient({ limits: { streams: 64 } })
   await fc.assert(
-    fc.asyncProperty(mutants, async ({ path, bytes }) => {
+    fc.property(mutants, async ({ path, bytes }) => {
       const { stream, ended, messages } = client.open(path)
       // A mutant may be a subscription, which has no end.
       if (path === `${STREAMS}/Read`) stream.once('data', () => stream.close())
@@ -445,7 +445,7 @@ test('an expression that is taken means what it means to RegExp', async () => {
     .map((all) => all.join(''))
   let compared = 0
   await fc.assert(
-    fc.asyncProperty(pieces, pieces, async (excluded, rest) => {
+    fc.property(pieces, pieces, async (excluded, rest) => {
       const source = `^(?!${excluded})${rest}`
       const both = await testOf(source)
         .then((ours) => ({ ours, theirs: new RegExp(source) }))

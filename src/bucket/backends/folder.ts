@@ -332,7 +332,7 @@ async function readRange(io: Io, file: FileHandle, extent: ReadExtent): Promise<
   if (typeof extent === 'number' && size > extent) throw new ObjectTooLarge(extent)
   const { offset, length } = typeof extent === 'number' ? { offset: 0, length: size } : extent
   const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, size - offset)))
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     const wanted = Math.min(PIECE_BYTES, bytes.length - done)
     const { bytesRead } = await io(() => file.read(bytes, done, wanted, offset + done))
     if (bytesRead === 0) throw new Error('the file became shorter while it was read')

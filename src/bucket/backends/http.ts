@@ -103,7 +103,7 @@ async function upload(
   request.flushHeaders()
   const isInvited = await within(CONTINUE_MS, invitation, false)
   const startedAt = now()
-  for (let sent = 0; sent < body.length; ) {
+  for (let sent = 0; sent < body.length;) {
     if (isAnswered || request.destroyed) return
     const piece = body.subarray(sent, sent + PIECE_BYTES)
     sent += piece.length

@@ -91,7 +91,7 @@ class ModuleBackend implements Backend {
     // Only increments can be so many that pages are worth the extra request at their end.
     if (typeof listPage !== 'function' || !prefix.startsWith('increments/'))
       return void (await visit(await keysFrom('list', () => backend.list(prefix))))
-    for (let after = ''; ; ) {
+    for (let after = ''; ;) {
       const keys = await keysFrom('listPage', () => listPage.call(backend, prefix, after))
       const last = keys.at(-1)
       if (last === undefined) return

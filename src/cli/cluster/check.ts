@@ -83,7 +83,7 @@ export async function checkJournal(
   const { journal } = keyed
   const last = await journal.last()
   let scan = new JournalScan(keyed, copies)
-  for (let empty = 0, bytes = 0; scan.n < last && scan.fault === undefined; ) {
+  for (let empty = 0, bytes = 0; scan.n < last && scan.fault === undefined;) {
     signal.throwIfAborted()
     const items = await journal.read(scan.n)
     empty = items.length === 0 ? empty + 1 : 0

@@ -110,7 +110,7 @@ export class KurrentImport {
   /** Copies new events until it is stopped, also across restarts of the source. */
   async follow(): Promise<never> {
     this.#terminal.note('Following the source: stop with ^C')
-    for (let lastMessage: string | undefined; ; ) {
+    for (let lastMessage: string | undefined; ;) {
       try {
         await this.#copy({ subscription: true })
       } catch (error) {

@@ -245,7 +245,7 @@ export class Target {
     const repeated = copies.filter(
       ({ event }) => seen.size === seen.add(event.id + event.entity).size,
     )
-    for (let taken: CopiedEvent[] | undefined = repeated; taken !== undefined; ) {
+    for (let taken: CopiedEvent[] | undefined = repeated; taken !== undefined;) {
       for (const copy of taken) {
         copy.event = { ...copy.event, id: derivedId(copy.event.id, copy.revision) }
         this.#options.findings.add('ids', `${copy.revision}@${copy.stream}`)

@@ -218,7 +218,7 @@ export class RetentionRules {
   async count(rule: CheckedRule, signal: AbortSignal | undefined): Promise<number> {
     try {
       const expiry = await this.#search(rule)
-      for (let events = 0; ; ) {
+      for (let events = 0; ;) {
         signal?.throwIfAborted()
         const found = await expiry.search()
         if (found === 0) return events

@@ -260,7 +260,7 @@ export class DeclarationRecord {
   ): Promise<void> {
     const own = { kind: 'node', name: DECLARATION } as const
     return this.#changing.run(async () => {
-      for (await this.reload(); ; ) {
+      for (await this.reload(); ;) {
         const { text } = this.#history
         const value = Buffer.from(next(this.#history).text)
         if (value.length > MAX_BYTES)

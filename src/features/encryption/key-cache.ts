@@ -202,7 +202,7 @@ export class KeyCache implements DataKeys {
   }
 
   async fetch(subjects: readonly string[]): Promise<DataKey[]> {
-    for (const { requested } = this.#catchUps; this.#catchUps.served < requested; ) {
+    for (const { requested } = this.#catchUps; this.#catchUps.served < requested;) {
       await this.#joinCatchUp()
     }
     const { keys, missing, vault } = await this.#read(subjects)

@@ -86,7 +86,7 @@ export async function factsOf(session: Session): Promise<string[]> {
       new LogQuery(session, [filter], { after, asOf }).count()
     return (await count({})) > (await count({ fact: [...facts] }))
   }
-  for (let asOf = await newestPosition(session); asOf >= 0 && facts.size < MAX_FACTS; ) {
+  for (let asOf = await newestPosition(session); asOf >= 0 && facts.size < MAX_FACTS;) {
     const window = { asOf, backwards: true, decrypt: false, limit: NEIGHBOURS }
     let count = 0
     for await (const { fact, position } of new LogQuery(session, [{}], window)) {
@@ -95,7 +95,7 @@ export async function factsOf(session: Session): Promise<string[]> {
       count++
     }
     if (count < NEIGHBOURS || asOf < 0 || !(await hasOthers(-1, asOf))) break
-    for (let after = -1; asOf - after > NEIGHBOURS; ) {
+    for (let after = -1; asOf - after > NEIGHBOURS;) {
       const middle = Math.floor((after + asOf) / 2)
       if (await hasOthers(middle, asOf)) after = middle
       else asOf = middle

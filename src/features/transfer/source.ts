@@ -76,7 +76,7 @@ export class SourceReader {
     iterator: AsyncIterator<unknown> | Iterator<unknown>,
   ): AsyncGenerator<Uint8Array, void> {
     const isFile = this.#items instanceof ReadStream
-    for (let value = first; ; ) {
+    for (let value = first; ;) {
       if (!isText(value))
         throw new UnreadableInput('the source yields text first, and then something else')
       // A generator may fill the same buffer again, while an unfinished line still refers to it.

@@ -40,7 +40,7 @@ export function setFlag(submission: Uint8Array, start: number, flag: number): vo
 export function endsOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)
   const ends: number[] = []
-  for (let at = 0; at < submission.length; ) {
+  for (let at = 0; at < submission.length;) {
     const length =
       at + APPEND.bytes <= submission.length ? view.getUint32(at + APPEND.length, true) : 0
     at += length
@@ -54,7 +54,7 @@ export function endsOf(submission: Uint8Array): number[] {
 /** Whether any append of a submission has conditions. */
 export function hasConditions(submission: Uint8Array): boolean {
   const view = viewOf(submission)
-  for (let at = 0; at + APPEND.bytes <= submission.length; ) {
+  for (let at = 0; at + APPEND.bytes <= submission.length;) {
     if (view.getUint32(at + APPEND.conditionCount, true) > 0) return true
     at += Math.max(view.getUint32(at + APPEND.length, true), APPEND.bytes)
   }

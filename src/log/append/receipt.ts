@@ -231,7 +231,7 @@ const versionsGetter: PropertyDescriptor & ThisType<{ readonly [LAZY_VERSIONS]: 
 export function withReasons(bytes: Uint8Array, errors: ReadonlyMap<number, ErrorData>): Uint8Array {
   if (errors.size === 0) return bytes
   const parts: Uint8Array[] = []
-  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd; ) {
+  for (const outcomes = new Outcomes(bytes); !outcomes.atEnd;) {
     const { offset, sequence, failed } = outcomes
     const error = failed && isRefused(outcomes.error()) ? errors.get(parts.length) : undefined
     outcomes.next()

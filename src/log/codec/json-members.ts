@@ -40,7 +40,7 @@ function isEscaped(json: string, at: number): boolean {
 
 function endOfValue(json: string, start: number, tooDeep: (offset: number) => Error): number {
   let depth = 0
-  for (let at = start; ; ) {
+  for (let at = start; ;) {
     switch (json.charCodeAt(at)) {
       case QUOTE:
         at = endOfString(json, at)

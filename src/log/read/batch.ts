@@ -379,7 +379,7 @@ export class EventBatch {
     const copy = this.#copyOf(row)
     if (copy !== undefined) return copy.hasTag(copy.row(0), wanted)
     const references = this.#tagReferences(row, count)
-    for (let low = 0, high = count; low < high; ) {
+    for (let low = 0, high = count; low < high;) {
       const middle = (low + high) >> 1
       const tag = this.#string(row, references[middle] as number)
       if (tag === wanted) return true

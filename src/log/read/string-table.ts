@@ -36,7 +36,7 @@ export class StringTable implements Texts {
   /** Finds a string by its segment's serial number, and its reference within that segment. */
   get(serial: number, reference: number): string | undefined {
     const view = this.#view
-    for (let low = 0, high = this.#count; low < high; ) {
+    for (let low = 0, high = this.#count; low < high;) {
       const middle = (low + high) >>> 1
       const row = this.#rowsAt + middle * STRING_ROW.bytes
       const order =

@@ -294,7 +294,7 @@ function minPositionOf({ page, next, minPosition }: Run): number {
 
 function merge(one: Float64Array, other: Float64Array): Float64Array {
   const pairs = new Float64Array(one.length + other.length)
-  for (let [at, inOne, inOther] = [0, 0, 0]; at < pairs.length; ) {
+  for (let [at, inOne, inOther] = [0, 0, 0]; at < pairs.length;) {
     const takesOne =
       inOther === other.length ||
       (inOne < one.length && compare(pairAt(one, inOne), pairAt(other, inOther)) <= 0)

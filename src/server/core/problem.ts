@@ -7,11 +7,7 @@ import { warn } from '../../base/warnings.js'
 
 /** The codes of the library, and those that only HTTP has. */
 type Code =
-  | ErrorCode
-  | 'ERR_NOT_FOUND'
-  | 'ERR_METHOD_NOT_ALLOWED'
-  | 'ERR_TIMEOUT'
-  | 'ERR_KEY_REUSED'
+  ErrorCode | 'ERR_NOT_FOUND' | 'ERR_METHOD_NOT_ALLOWED' | 'ERR_TIMEOUT' | 'ERR_KEY_REUSED'
 
 export const PROBLEM_TYPE = 'application/problem+json'
 

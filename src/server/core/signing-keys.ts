@@ -1,6 +1,6 @@
 // The keys that verify signed tokens: a shared secret, and the public keys of an identity provider (JWKS).
 
-import { createPublicKey, type JsonWebKey } from 'node:crypto'
+import { createPublicKey, type webcrypto } from 'node:crypto'
 import type { JSONWebKeySet, JWK } from 'jose'
 import type { Conditions } from '../../base/conditions.js'
 import { decodedText, NOT_TEXT } from '../../base/decoding.js'
@@ -83,7 +83,10 @@ function problemOf(key: JWK): string | undefined {
   if (use !== 'sig' || !Array.isArray(operations) || !operations.includes('verify'))
     return 'has a "use" or "key_ops" that does not allow verifying'
   try {
-    const { asymmetricKeyDetails } = createPublicKey({ key: key as JsonWebKey, format: 'jwk' })
+    const { asymmetricKeyDetails } = createPublicKey({
+      key: key as webcrypto.JsonWebKey,
+      format: 'jwk',
+    })
     const bits = asymmetricKeyDetails?.modulusLength ?? MIN_RSA_BITS
     return bits < MIN_RSA_BITS ? `has fewer than ${MIN_RSA_BITS} bits` : undefined
   } catch {

@@ -204,7 +204,7 @@ export class HttpExchange {
   /** Waits until the memory budget has room, or the response is abandoned. The caller should hold nothing large meanwhile. */
   async untilRoomFor(bytes: number): Promise<void> {
     const { limits, metrics, memory } = this.#shared
-    for (const end = now() + limits.stallMs; !this.hasRoomFor(bytes) && !this.isAbandoned; ) {
+    for (const end = now() + limits.stallMs; !this.hasRoomFor(bytes) && !this.isAbandoned;) {
       if (now() > end) {
         metrics.refused('bodies')
         throw tooMany(`${memory.limit} bytes in bodies`, memory.limit)

@@ -115,7 +115,7 @@ async function* passedEvents(
   first: number,
   period: Period,
 ): AsyncGenerator<RecordedEvent, void> {
-  for (let after = first; after < period.upTo; ) {
+  for (let after = first; after < period.upTo;) {
     const wanted = await new LogQuery(session, filters, {
       after,
       asOf: period.upTo,

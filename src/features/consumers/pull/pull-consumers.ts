@@ -133,7 +133,7 @@ export class PullConsumerRegistry {
   ): Promise<ReceiveReply | undefined> {
     const receive = checkReceive(given)
     const upTo = this.#contextOf().session.native.newest()
-    for (const until = now() + receive.waitMs; ; ) {
+    for (const until = now() + receive.waitMs; ;) {
       const waitMs = Math.max(Math.ceil(until - now()), 0)
       const received = await this.#request({ ...receive, to: 'receive', upTo, waitMs }, signal)
       if (received?.grants.length) {

@@ -140,7 +140,7 @@ export class ConsumerState {
     const isOpen = ({ position }: RecordedEvent): boolean =>
       !backfill || position >= backfill.before || backfill.positions.includes(position)
     key.readEpoch = session.native.deletionEpoch
-    for (let after = Math.max(key.loadedTo, key.nextPosition - 1); ; ) {
+    for (let after = Math.max(key.loadedTo, key.nextPosition - 1); ;) {
       // Expired events are counted as the key moves past them, which is simplest with one event at a time.
       const limit = session.native.hasExpired ? 1 : SIZES.backlogBatch
       const query = eventsOfKey(session, this.record, key.name, { after, limit, decrypt })

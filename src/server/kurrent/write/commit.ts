@@ -40,8 +40,7 @@ export interface CommitResult {
 }
 
 export type CommitOutcome =
-  | CommitResult
-  | { readonly violations: readonly [ObservedCheck, ...ObservedCheck[]] }
+  CommitResult | { readonly violations: readonly [ObservedCheck, ...ObservedCheck[]] }
 
 type Expectations = (readonly [entity: string, ExpectedVersion])[]
 
