@@ -99,6 +99,13 @@ export function runtimeFiles(ending) {
   ]
 }
 
+// Bun and Deno report a version of Node.js too, which says little about what they have.
+const { node, bun, deno } = process.versions
+if (!bun && !deno && Number.parseInt(node, 10) < 26) {
+  const message = `Tetralog needs Node.js 26 or newer, but this is ${node}: upgrade Node.js, or connect to a server with 'tetralog/client'.`
+  throw Object.assign(new Error(message), { code: 'ERR_DEPENDENCY' })
+}
+
 const addon = load()
 if (addon.version() !== VERSION) {
   throw addonError(

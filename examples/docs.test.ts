@@ -1,7 +1,8 @@
 // Runs the examples of the manual and of the TSDoc comments.
 //
-// - A `ts` block is a whole program. It is compiled strictly and run in an empty folder, and the comment after each
-//   `console.log()` is its expected output. It must not write to stderr, unless a comment says "warns with TETRALOG_…".
+// - A `ts` block is a whole program. Its types are checked strictly, and Node.js runs it as it is, in an empty folder. The
+//   comment after each `console.log()` is its expected output. It must not write to stderr, unless a comment says
+//   "warns with TETRALOG_…".
 // - The `ts` block of an `@example` may also use an open, empty `store` in memory without declaring it.
 // - The `sh` blocks of a page run one after another, beside a store `./data` and a vault `./vault`.
 // - Blocks in other languages do not run.
@@ -18,7 +19,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 /** A folder within the package, so that an example finds the package by its name. */
-const compiled = join(root, 'target', 'docs')
+const sources = join(root, 'target', 'docs')
 /** Folders whose code blocks are excerpts or declarations, not programs. */
 const SKIPPED = /^docs\/(node_modules|\.vitepress|internals|api-reports|reference\/api)$/
 const TIMEOUT_MS = 60_000
@@ -121,21 +122,21 @@ describe('the examples of the documentation', () => {
   }
 
   beforeAll(async () => {
-    rmSync(compiled, { recursive: true, force: true })
-    mkdirSync(compiled, { recursive: true })
+    rmSync(sources, { recursive: true, force: true })
+    mkdirSync(sources, { recursive: true })
     scratch = mkdtempSync(join(tmpdir(), 'tetralog-docs-'))
     for (const { name, source } of programs)
-      writeFileSync(join(compiled, `${fileNameOf(name)}.ts`), source)
+      writeFileSync(join(sources, `${fileNameOf(name)}.ts`), source)
     writeFileSync(
-      join(compiled, 'tsconfig.json'),
+      join(sources, 'tsconfig.json'),
       JSON.stringify({
         extends: '../../tsconfig.json',
         include: ['*.ts'],
-        compilerOptions: { outDir: '.', rootDir: '.' },
+        compilerOptions: { noEmit: true, rootDir: '.', erasableSyntaxOnly: true },
       }),
     )
     const compiler = join(root, 'node_modules/typescript/bin/tsc')
-    compilation = await run(process.execPath, [compiler, '-p', compiled], root)
+    compilation = await run(process.execPath, [compiler, '-p', sources], root)
   }, 2 * TIMEOUT_MS)
 
   afterAll(() => rmSync(scratch, { recursive: true, force: true }))
@@ -153,7 +154,7 @@ describe('the examples of the documentation', () => {
     { timeout: 2 * TIMEOUT_MS },
     async ([name, example], { expect }) => {
       expect(example.source, 'An @example needs a ts block.').not.toBe('')
-      const program = join(compiled, `${fileNameOf(name)}.js`)
+      const program = join(sources, `${fileNameOf(name)}.ts`)
       const { status, stdout, stderr } = await run(process.execPath, [program], emptyFolder(name))
       expect(status, stderr).toBe(0)
       const warning = /(?<=warns with )TETRALOG_\w+/.exec(example.source)?.[0]

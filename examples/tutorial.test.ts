@@ -30,7 +30,7 @@ function commandsStartingWith(start: string) {
   )
 }
 
-const experiments = commandsStartingWith('npx tsx try-')
+const experiments = commandsStartingWith('node try-')
 const hasCurl = spawnSync('curl', ['--version']).status === 0
 let project: string
 
@@ -46,9 +46,9 @@ function run(program: string, ...args: string[]): string {
   return stdout
 }
 
-/** Runs a command of the form `npx tsx … NAME.ts` on the compiled file, so that the tests need no tsx. */
-function runCompiled(command: string): string {
-  return run(process.execPath, ...command.replace(/\.ts$/, '.js').split(' ').slice(2))
+/** Runs a command that begins with `node`. */
+function runNode(command: string): string {
+  return run(process.execPath, ...command.split(' ').slice(1))
 }
 
 async function freePort(): Promise<number> {
@@ -68,10 +68,8 @@ beforeAll(() => {
   const settings = blocks.find(({ language }) => language === 'json')?.source ?? ''
   writeFileSync(join(project, 'tsconfig.json'), settings)
   for (const { name, source } of listings) writeFileSync(join(project, name), source)
-  // Node.js runs TypeScript only if it can simply remove the types.
-  const flags = ['--noEmit', 'false', '--rewriteRelativeImportExtensions', '--erasableSyntaxOnly']
   const compiler = join(root, 'node_modules/typescript/bin/tsc')
-  execFileSync(process.execPath, [compiler, '-p', project, ...flags], { stdio: 'inherit' })
+  execFileSync(process.execPath, [compiler, '-p', project], { stdio: 'inherit' })
 })
 
 afterAll(() => rmSync(project, { recursive: true, force: true }))
@@ -79,11 +77,11 @@ afterAll(() => rmSync(project, { recursive: true, force: true }))
 test('the tutorial runs each of its experiments', () => {
   const names = listings.map(({ name }) => name).filter((name) => name.startsWith('try-'))
   expect(names.length).toBeGreaterThan(5)
-  expect(experiments.map(({ command }) => command)).toEqual(names.map((name) => `npx tsx ${name}`))
+  expect(experiments.map(({ command }) => command)).toEqual(names.map((name) => `node ${name}`))
 })
 
 test.each(experiments)('$command prints what the tutorial shows', ({ command, output }) => {
-  expect(runCompiled(command)).toBe(output)
+  expect(runNode(command)).toBe(output)
 })
 
 test.skipIf(!hasCurl)(
@@ -93,7 +91,7 @@ test.skipIf(!hasCurl)(
     expect(sessions).toHaveLength(2)
     for (const [index, { command, output }] of sessions.entries()) {
       const port = await freePort()
-      const server = spawn(process.execPath, ['server.js'], {
+      const server = spawn(process.execPath, ['server.ts'], {
         cwd: project,
         env: { PORT: `${port}` },
         stdio: ['ignore', 'pipe', 'inherit'],
@@ -117,6 +115,6 @@ test.skipIf(!hasCurl)(
 )
 
 test("the tutorial's own tests pass", () => {
-  const [{ command = '' } = {}] = commandsStartingWith('npx tsx --test')
-  expect(runCompiled(command)).toMatch(/ pass 3\n. fail 0\n/)
+  const [{ command = '' } = {}] = commandsStartingWith('node --test')
+  expect(runNode(command)).toMatch(/ pass 3\n. fail 0\n/)
 })

@@ -2,7 +2,7 @@
 // Builds a variant of the addon in which tests can inject disk errors and simulate time, and prints its path. It reuses
 // the engine that was compiled for the clone's addon, so only the bindings are compiled.
 import { buildAddon } from './napi.mjs'
-import { fail, isMain, targetFolder } from './run.mjs'
+import { fail, targetFolder } from './run.mjs'
 
 /** Resolves with the addon's path. */
 export async function buildFaultsAddon() {
@@ -14,4 +14,4 @@ export async function buildFaultsAddon() {
   return addon
 }
 
-if (isMain(import.meta.url)) console.log(await buildFaultsAddon())
+if (import.meta.main) console.log(await buildFaultsAddon())

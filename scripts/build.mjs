@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util'
 import { writeCommonJsTypes } from './commonjs-types.mjs'
 import { buildAddon } from './napi.mjs'
 import { addonOf, ownPlatform } from './platforms/list.mjs'
-import { isMain, localCommand, root, run } from './run.mjs'
+import { localCommand, root, run } from './run.mjs'
 import { writeShippedList } from './shipped.mjs'
 import { addonMark, isAddonCurrent, isDistCurrent, markDist } from './sources.mjs'
 import { checkToolchain } from './toolchain.mjs'
@@ -66,7 +66,7 @@ export async function build(profile = 'quick') {
   return (await Promise.all([buildAddonIfOutdated(profile), compileIfOutdated()])).every(Boolean)
 }
 
-if (isMain(import.meta.url)) {
+if (import.meta.main) {
   const { values } = parseArgs({
     options: { release: { type: 'boolean' }, symbols: { type: 'boolean' } },
   })

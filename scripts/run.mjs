@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { constants, setPriority } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import { fileURLToPath, pathToFileURL } from 'node:url'
+import { fileURLToPath } from 'node:url'
 
 export const root = fileURLToPath(new URL('..', import.meta.url))
 
@@ -23,13 +23,6 @@ export function writeResults(path, results) {
   mkdirSync(dirname(path), { recursive: true })
   writeFileSync(path, `${JSON.stringify(results, null, 2)}\n`)
 }
-
-/**
- * Whether a module is the program that was started.
- *
- * @param {string} url
- */
-export const isMain = (url) => url === pathToFileURL(process.argv[1] ?? '').href
 
 /**
  * On Windows, npm and the commands of its packages are batch files, which only a shell can start.

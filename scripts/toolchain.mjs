@@ -1,10 +1,12 @@
 // Checks that the build's tools are installed and new enough, and exits with advice if one is not.
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { fail, isMain, root } from './run.mjs'
+import { fail, root } from './run.mjs'
 
-/** The oldest version of each major one that can require() ES modules. All newer major versions can. */
-const nodeMinimums = { 20: '20.19', 21: '22.12', 22: '22.12' }
+// This runs on import, because an older Node.js may lack `import.meta.main`, and a script would then do nothing.
+if (Number.parseInt(process.versions.node, 10) < 26) {
+  fail(`Tetralog needs Node.js 26 or newer, but this is ${process.versions.node}: upgrade it.`)
+}
 
 function rustMinimum() {
   const manifest = readFileSync(`${root}Cargo.toml`, 'utf8')
@@ -52,12 +54,6 @@ function checkRust(command, minimum) {
 }
 
 export function checkToolchain() {
-  const node = process.versions.node
-  if (isOlder(node, nodeMinimums[Number.parseInt(node, 10)] ?? nodeMinimums[20])) {
-    fail(
-      `Tetralog needs Node.js 20.19 or 22.12 or newer, but this is ${node}: install one of them.`,
-    )
-  }
   checkRust('cargo', rustMinimum())
   checkRust('rustc', rustMinimum())
   if (process.platform !== 'win32' && !['cc', 'gcc', 'clang'].some(versionOf)) {
@@ -68,7 +64,7 @@ export function checkToolchain() {
   }
 }
 
-if (isMain(import.meta.url)) {
+if (import.meta.main) {
   checkToolchain()
   const found = ['cargo', 'git'].map((command) => `${command} ${versionOf(command)}`)
   console.log(`node ${process.versions.node}, ${found.join(', ')}`)

@@ -30,13 +30,13 @@ jobs:
     timeout-minutes: 60
     env:
       # Pinned, so that a new Clippy lint does not fail unrelated pull requests.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
       # The example imports the history of this repository.
       - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
       - uses: actions/setup-node@v6
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # .ci/run installs SeaweedFS, actionlint and cargo-deny with it.
       - uses: mamba-org/setup-micromamba@v2
@@ -60,11 +60,11 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: macOS, runner: macos-15, rust: stable, node: '22' }
-          - { name: Windows, runner: windows-2025, rust: stable, node: '22' }
-          - { name: Linux on arm64, runner: ubuntu-24.04-arm, rust: stable, node: '22' }
+          - { name: macOS, runner: macos-15, rust: stable, node: '26' }
+          - { name: Windows, runner: windows-2025, rust: stable, node: '26' }
+          - { name: Linux on arm64, runner: ubuntu-24.04-arm, rust: stable, node: '26' }
           # These versions match rust-version in Cargo.toml, and engines in package.json.
-          - { name: Oldest Rust and Node.js, runner: ubuntu-24.04, rust: 1.89.0, node: 20.19.0 }
+          - { name: Oldest Rust and Node.js, runner: ubuntu-24.04, rust: 1.100.0, node: 26.0.0 }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     env:
@@ -96,5 +96,5 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 22 }
+        with: { node-version: 26 }
       - run: npm ci --prefix docs && npm run --prefix docs site

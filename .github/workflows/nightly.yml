@@ -16,14 +16,14 @@ jobs:
   nightly:
     runs-on: ubuntu-24.04
     # The check of musl downloads it with Debian's apt.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 90
     env:
       TETRALOG_SEED: ${{ github.run_number }}
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 22 }
+        with: { node-version: 26 }
       - uses: Swatinem/rust-cache@v2
         with:
           workspaces: |

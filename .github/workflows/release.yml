@@ -20,11 +20,11 @@ jobs:
     runs-on: ubuntu-24.04
     env:
       # Pinned like zig, so that a release is built with the compiler that CI has tested.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 22, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - run: node scripts/check-versions.mjs
       - name: Check that the tag names the package's version
         if: github.event_name == 'push'
@@ -72,7 +72,7 @@ jobs:
         node example.mjs && node node_modules/tetralog/drill/main.mjs
     steps:
       - uses: actions/setup-node@v6
-        with: { node-version: 22, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - uses: actions/download-artifact@v8
         with: { name: package, path: project }
       - if: ${{ !endsWith(matrix.platform, 'musl') }}
@@ -80,7 +80,7 @@ jobs:
         working-directory: project
       # Actions do not run in Alpine on arm64, so the job itself cannot be in the container.
       - if: endsWith(matrix.platform, 'musl')
-        run: docker run --rm -v "$PWD/project:/project" -w /project node:22-alpine sh -c "$TRY"
+        run: docker run --rm -v "$PWD/project:/project" -w /project node:26-alpine sh -c "$TRY"
 
   publish:
     if: github.event_name == 'push'
@@ -94,9 +94,8 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v6
-      # Node.js 24 is the first whose npm can publish without a secret.
       - uses: actions/setup-node@v6
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - uses: actions/download-artifact@v8
         with: { name: built }
       - run: node scripts/release.mjs

@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 22 }
+        with: { node-version: 26 }
       - id: pages
         uses: actions/configure-pages@v5
       # The generated reference is committed, so the package does not have to be built.

@@ -13,17 +13,7 @@ import {
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import {
-  example,
-  nodeOf,
-  pack,
-  printed,
-  project,
-  removeProjects,
-  root,
-  run,
-  tool,
-} from './projects.js'
+import { example, pack, printed, project, removeProjects, root, run, tool } from './projects.js'
 
 vi.setConfig({ testTimeout: 180_000 })
 
@@ -38,16 +28,22 @@ beforeAll(async () => {
 }, 180_000)
 afterAll(removeProjects, 300_000)
 
-test.each(['20', '22', '24', '26'])('the packed file runs on Node.js %s', async (major) => {
-  const node = await nodeOf(major)
-  const withoutStore = () => rmSync(join(packed, 'shop'), { recursive: true, force: true })
-  withoutStore()
-  expect(await run(packed, node, 'example.mjs')).toBe(printed)
-  if (major === '20') return
-  withoutStore()
-  writeFileSync(join(packed, 'example.mts'), example)
-  expect(await run(packed, node, '--no-warnings', 'example.mts')).toBe(printed)
+test.each(['example.mjs', 'example.mts'])('the packed file runs %s', async (name) => {
+  rmSync(join(packed, 'shop'), { recursive: true, force: true })
+  writeFileSync(join(packed, name), example)
+  expect(await run(packed, process.execPath, name)).toBe(printed)
 })
+
+test.runIf(process.platform === 'linux')(
+  'an older Node.js is told which one it needs',
+  async () => {
+    const node = await tool(`node-linux-${process.arch}`, '24', 'bin/node')
+    for (const program of ['example.mjs', 'node_modules/.bin/tetralog'])
+      await expect(run(packed, node, program)).rejects.toThrow(
+        /Tetralog needs Node\.js 26 or newer, but this is 24\..*ERR_DEPENDENCY/s,
+      )
+  },
+)
 
 test("the manual's Dockerfile installs a packed file that lies in the project", async () => {
   const manual = readFileSync(`${root}docs/reference/hosting.md`, 'utf8')
@@ -77,7 +73,7 @@ test('the packed file has no script that npm would ask to approve', () => {
 })
 
 test('the files that a deployment traces are enough for every way to open a store', async () => {
-  const tracer = await tool('@vercel/nft', '0.30', 'out/index.js')
+  const tracer = await tool('@vercel/nft', '1', 'out/index.js')
   const { nodeFileTrace } = createRequire(import.meta.url)(tracer)
   writeFileSync(
     join(packed, 'route.mjs'),
@@ -244,7 +240,7 @@ test("'tetralog/sql' loads with import and require, without pg", async () => {
 })
 
 test('pnpm installs the packed file', async () => {
-  const pnpm = await tool('pnpm', '10', 'bin/pnpm.cjs')
+  const pnpm = await tool('pnpm', '12', 'bin/pnpm.mjs')
   const folder = project()
   await run(folder, process.execPath, pnpm, 'add', file)
   expect(await run(folder, process.execPath, 'example.mjs')).toBe(printed)
@@ -269,8 +265,8 @@ test('npm 12 installs from git, and builds what is missing', async () => {
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
   await git(...author, 'commit', '--quiet', '-m', 'All')
   const npm = [await tool('npm', '12', 'bin/npm-cli.js'), 'install']
-  const install = async (...flags: string[]) =>
-    run(folder, await nodeOf('24'), ...npm, ...flags, `git+file://${folder}/source.git`)
+  const install = (...flags: string[]) =>
+    run(folder, process.execPath, ...npm, ...flags, `git+file://${folder}/source.git`)
   await expect(install()).rejects.toThrow('EALLOWGIT')
   await install('--allow-git=root')
   expect(await run(folder, process.execPath, 'example.mjs')).toBe(printed)

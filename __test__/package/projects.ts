@@ -106,9 +106,3 @@ export async function tool(name: string, range: string, file: string): Promise<s
   })
   return join(folder, 'node_modules', name, file)
 }
-
-/** Gives the program of a major version of Node.js, which is also a package on npm. */
-export function nodeOf(major: string): Promise<string> {
-  if (process.versions.node.startsWith(`${major}.`)) return Promise.resolve(process.execPath)
-  return tool(`node-${process.platform}-${process.arch}`, major, 'bin/node')
-}

@@ -8,7 +8,7 @@ import { pack, project, removeProjects, root, run, tool } from './projects.js'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
-const PEERS = ['pg@8.23.1', '@nats-io/transport-node@3.4.0', '@nats-io/jetstream@3.4.0']
+const PEERS = ['pg@8.23.1', '@nats-io/transport-node@3.5.0', '@nats-io/jetstream@3.5.0']
 const PRINTED = 'journal true\nconsole 200\nexport true\nrestore placed\nnode 1\n'
 
 afterAll(removeProjects, 300_000)

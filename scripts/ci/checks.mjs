@@ -59,11 +59,8 @@ export const runChecks = () =>
 const BENCHMARKS =
   'cluster compare link growth commands keep storage trust indexes workers kurrent timers sql cold'
 
-/** Node.js 20 starts three times slower with this variable, and these programs start it often. */
-const env = { NODE_EXTRA_CA_CERTS: undefined }
-
 /** @type {(title: string, script: string) => () => Promise<boolean>} */
-const inScratch = (title, script) => () => step(title, ['sh', '-ec', script, scratch], { env })
+const inScratch = (title, script) => () => step(title, ['sh', '-ec', script, scratch])
 
 /** Runs the examples, and each benchmark with tiny sizes. Their figures do not count, so several run at a time. */
 export function runPrograms() {

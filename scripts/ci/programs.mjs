@@ -125,20 +125,10 @@ async function installPythonLibraries() {
   process.env.TETRALOG_PYTHON = join(folder, 'bin/python')
 }
 
-async function installNewestNode() {
-  const name = `node-linux-${process.arch}`
-  const version = execFileSync('npm', ['view', name, 'version'], { encoding: 'utf8' }).trim()
-  const folder = await cached('node', [name, version], (to) =>
-    install(`Node.js ${version}`, ['npm', 'install', '--prefix', to, `${name}@${version}`]),
-  )
-  process.env.TETRALOG_NEWEST_NODE = join(folder, 'node_modules', name, 'bin/node')
-}
-
 /** Returns the running installations for `.ci/run`, which set the variables that the tests read. */
 export const installPrograms = () => [
   installFromDebian().then(installPythonLibraries),
   installFromConda(),
-  installNewestNode(),
 ]
 
 /** Installs what `.ci/nightly` needs. */

@@ -95,7 +95,7 @@ describe('macOS', () => {
 
   function machO({
     processor = 0x0100000c,
-    macOS = 0x0b0000,
+    macOS = 0x0d0500,
     library = '/usr/lib/libSystem.B.dylib',
     localSymbols = 1,
     isSigned = true,
@@ -112,14 +112,14 @@ describe('macOS', () => {
   }
 
   test('a signed addon passes, and for x64 one without a signature', () => {
-    expect(check('darwin-arm64', machO())).toBe('needs macOS 11.0, its signature fits all 3 pages')
+    expect(check('darwin-arm64', machO())).toBe('needs macOS 13.5, its signature fits all 3 pages')
     const unsigned = machO({ processor: 0x01000007, isSigned: false })
-    expect(check('darwin-x64', unsigned)).toBe('needs macOS 11.0')
+    expect(check('darwin-x64', unsigned)).toBe('needs macOS 13.5')
   })
 
   test.each([
     ['is not for arm64', { processor: 0x01000007 }],
-    ['needs macOS 11.3, and Node.js only 11.0', { macOS: 0x0b0300 }],
+    ['needs macOS 13.6, and Node.js only 13.5', { macOS: 0x0d0600 }],
     ['needs /opt/lib/libiconv.dylib', { library: '/opt/lib/libiconv.dylib' }],
     ['is not stripped', { localSymbols: 5000 }],
     ['has no signature', { isSigned: false }],

@@ -13,7 +13,7 @@ import { addonOf, GLIBC, MACOS } from './list.mjs'
 /** @import { Platform } from './list.mjs' */
 
 /** Both projects publish official Python packages, which install the same way on every Linux. */
-const PYTHON_PACKAGES = ['ziglang==0.17.1', 'cargo-zigbuild==0.24.1']
+const PYTHON_PACKAGES = ['ziglang==0.17.1', 'cargo-zigbuild==0.25.1']
 
 /** Installs zig into Cargo's folder, unless it is there already. Returns the folder of its commands. */
 async function installZig() {

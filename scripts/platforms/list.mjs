@@ -12,9 +12,9 @@ import { root } from '../run.mjs'
  * @property {'gnu' | 'musl'} [libc]
  */
 
-/** The oldest glibc and macOS that Node.js 22 runs on, and so the addons too. */
+/** The oldest glibc and macOS that Node.js 26 runs on, and so the addons too. */
 export const GLIBC = '2.28'
-export const MACOS = '11.0'
+export const MACOS = '13.5'
 
 /** @type {{ napi: { binaryName: string, packageName: string, targets: string[] } }} */
 const { napi } = JSON.parse(readFileSync(`${root}package.json`, 'utf8'))

@@ -34,7 +34,7 @@ export async function bundleSimulation(mutant) {
     input: `${SIMULATION}main.ts`,
     platform: 'node',
     external: ['ws'],
-    transform: { target: 'node20' },
+    transform: { target: 'node26' },
     logLevel: 'warn',
     output: { file: temporary, keepNames: true, codeSplitting: false },
     plugins: [

@@ -52,8 +52,12 @@ function qemu() {
 
 async function armWithGlibc() {
   const emulator = qemu()
-  if (!existsSync(`${ARM_GLIBC}/lib/libstdc++.so.6`)) {
-    throw new Missing('arm64 needs its libraries: on Debian, install libstdc++6-arm64-cross.')
+  if (
+    !['libstdc++.so.6', 'libatomic.so.1'].every((name) => existsSync(`${ARM_GLIBC}/lib/${name}`))
+  ) {
+    throw new Missing(
+      'arm64 needs its libraries: on Debian, install libstdc++6-arm64-cross and libatomic1-arm64-cross.',
+    )
   }
   return throughScript('arm64-gnu', [
     ...emulator,

@@ -43,14 +43,6 @@ async function simulate() {
 async function testPackage() {
   await testTypeScript('TypeScript tests with tags', { projects: PROJECTS.main, tagged: true })
   await testTypeScript('TypeScript tests over RPC', { projects: PROJECTS.overRpc })
-  // The server depends on node:http and node:http2, which change between versions.
-  const newest = process.env.TETRALOG_NEWEST_NODE
-  if (newest)
-    await testTypeScript('Server tests on the newest Node.js', {
-      projects: PROJECTS.main,
-      files: ['__test__/server'],
-      node: newest,
-    })
   if (isLinux) await simulate()
 }
 

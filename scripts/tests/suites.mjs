@@ -2,7 +2,7 @@
 // The project's test suites, as steps. Each function resolves with whether its suite has passed.
 import { existsSync, mkdtempSync, readdirSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { delimiter, dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { ownPlatform } from '../platforms/list.mjs'
 import { localCommand, root } from '../run.mjs'
 import { scratch, step, stepWithTotals } from '../steps.mjs'
@@ -63,14 +63,15 @@ export function testRust(title, args, { isInBackground = false } = {}) {
  * Runs vitest on dist/, which must be up to date, and names the tests that cannot run on this machine.
  *
  * @param {string} title
- * @param {import('./vitest.mjs').Selection & { node?: string }} selection `node` is the Node.js that runs the tests.
+ * @param {import('./vitest.mjs').Selection} selection
  */
-export function testTypeScript(title, { node = process.execPath, ...selection }) {
+export function testTypeScript(title, selection) {
   const path = join(mkdtempSync(join(scratch, 'vitest-')), 'report.json')
   const system = ownPlatform()
   nameLeftOut(system)
-  return step(title, [node, ...vitestArguments(system, selection, path), '--reporter=minimal'], {
-    env: { PATH: `${dirname(node)}${delimiter}${process.env.PATH}`, TETRALOG_TEST_DIST: '1' },
+  const args = [...vitestArguments(system, selection, path), '--reporter=minimal']
+  return step(title, [process.execPath, ...args], {
+    env: { TETRALOG_TEST_DIST: '1' },
     showsOnlyFailure: false,
     count(totals) {
       if (!existsSync(path)) return

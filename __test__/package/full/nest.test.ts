@@ -1,15 +1,17 @@
 // The recipe for NestJS in docs/guides/frameworks.md, in a CommonJS project like that of `nest new`.
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { bin, nodeOf, pack, project, projectWith, removeProjects, run } from '../projects.js'
+import { bin, pack, project, projectWith, removeProjects, run } from '../projects.js'
 import { filesOf, section, serve } from './recipes.js'
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 })
 
 const TOOLS = [
-  ...['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@11.2.16`),
-  ...['reflect-metadata@0.2.2', 'rxjs@7.8.2', 'typescript@5.9.3', '@types/node@20.19.43'],
-  ...['jest@30.5.2', 'ts-jest@29.4.16', '@types/jest@30.0.0'],
+  ...['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@12.9.0`),
+  ...['reflect-metadata@0.2.2', 'rxjs@7.8.2', '@types/node@26.6.13'],
+  // ts-jest does not work with TypeScript 7.
+  'typescript@6.0',
+  ...['jest@30.5.2', 'ts-jest@29.4.16', '@types/jest@30.0.1'],
 ]
 
 const compilerOptions = {
@@ -17,6 +19,8 @@ const compilerOptions = {
   moduleResolution: 'nodenext',
   resolvePackageJsonExports: true,
   target: 'ES2023',
+  types: ['node', 'jest'],
+  rootDir: '.',
   outDir: 'dist',
   isolatedModules: true,
   esModuleInterop: true,
@@ -56,7 +60,6 @@ const main = `
 
 /** Jest has spies and fake timers of its own, and runs each test file in a realm of its own. */
 const doubles = `
-  import { jest } from '@jest/globals'
   import { Store } from 'tetralog'
   import { given } from 'tetralog/testing'
 
@@ -95,8 +98,6 @@ beforeAll(async () => {
     'test/store.e2e-spec.ts':
       filesOf('NestJS')['src/store.spec.ts']?.replace('./store', '../src/store') ?? '',
     'src/doubles.spec.ts': doubles,
-    'faking.config.mjs': `import config from './jest.config.mjs'
-      export default { ...config, fakeTimers: { enableGlobally: true } }`,
   })
 })
 afterAll(removeProjects, 300_000)
@@ -105,25 +106,26 @@ test('the built service keeps its events, and closes its store when it shuts dow
   await bin(folder, 'tsc')
   const path = join(project(), 'store')
   for (const position of ['0', '1']) {
-    const { request, stop } = await serve(folder, path, 'dist/main.js')
+    const { request, stop } = await serve(folder, path, 'dist/src/main.js')
     expect(await request('POST', '/orders')).toBe(position)
     expect(await stop()).toContain('The store is closed.')
   }
 })
 
 const command = /^node (.*jest\.js)$/m.exec(section('NestJS'))?.[1]?.split(' ') ?? []
-const jest = async (major: string, ...flags: string[]) =>
-  run(folder, await nodeOf(major), ...command, '--runInBand', ...flags)
 
-test.each(['20', '24'])("ts-jest runs with the manual's settings on Node.js %s", async (major) => {
-  expect(JSON.parse(await jest(major, '--json'))).toMatchObject({ numPassedTestSuites: 3 })
-})
+/** Runs Jest with the settings that `nest new` writes, and gives its report. */
+async function jest(settings = {}) {
+  const config = { testRegex: 'spec\\.ts$', transform: { '^.+\\.(t|j)s$': 'ts-jest' }, ...settings }
+  const flags = ['--runInBand', '--json', '--config', JSON.stringify(config)]
+  return JSON.parse(await run(folder, process.execPath, ...command, ...flags))
+}
 
-test('ts-jest needs only the flag on Node.js 24', async () => {
-  const config = { rootDir: 'src', transform: { '^.+\\.(t|j)s$': 'ts-jest' } }
-  await jest('24', '--config', JSON.stringify(config))
+test("ts-jest needs only the manual's flag", async () => {
+  expect(await jest()).toMatchObject({ numPassedTestSuites: 3 })
 })
 
 test('the package may be loaded after the fake timers', async () => {
-  await jest('20', '--config', 'faking.config.mjs')
+  const report = await jest({ fakeTimers: { enableGlobally: true } })
+  expect(report).toMatchObject({ numPassedTestSuites: 3 })
 })

@@ -10,8 +10,8 @@ vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 })
 const PROVIDER = '@aws-sdk/credential-provider-node'
 const TOOLS = [
   ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1'],
-  ...['typescript@5.9.3', '@types/node@20.19.43', '@types/react@19.3.4'],
-  `${PROVIDER}@3.972.97`,
+  ...['typescript@7.1.2', '@types/node@26.6.13', '@types/react@19.3.5'],
+  `${PROVIDER}@3.973.8`,
 ]
 const NEXT = 'node_modules/next/dist/bin/next'
 const recipe = filesOf('Next.js')

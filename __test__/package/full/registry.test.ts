@@ -121,7 +121,7 @@ test.each(['npm', 'pnpm'])(
   async (manager) => {
     const folder = await (manager === 'npm'
       ? install('npm', 'install')
-      : install(process.execPath, await tool('pnpm', '10', 'bin/pnpm.cjs'), 'add'))
+      : install(process.execPath, await tool('pnpm', '12', 'bin/pnpm.mjs'), 'add'))
     expect(await run(folder, process.execPath, 'example.mjs')).toBe(printed)
     const drill = ['node_modules/tetralog/drill/main.mjs', 'renamed']
     expect(await run(folder, process.execPath, ...drill)).toMatch(/^1 passed, 0 failed$/m)
@@ -131,7 +131,7 @@ test.each(['npm', 'pnpm'])(
     await run(folder, `${root}node_modules/.bin/rolldown`, ...bundle)
     expect(await run(folder, process.execPath, 'out/example.mjs')).toBe(printed)
 
-    const tracer = await tool('@vercel/nft', '0.30', 'out/index.js')
+    const tracer = await tool('@vercel/nft', '1', 'out/index.js')
     const { nodeFileTrace } = createRequire(import.meta.url)(tracer)
     const { fileList } = await nodeFileTrace([join(folder, 'example.mjs')], { base: folder })
     const deployed = project()

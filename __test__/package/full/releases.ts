@@ -67,7 +67,5 @@ export async function variablesFor(registry: string, token?: string): Promise<st
     `npm_config_userconfig=${settingsFor(registry, token)}`,
     ...['GITHUB_ACTIONS=', 'GITHUB_REPOSITORY=', 'ACTIONS_ID_TOKEN_REQUEST_URL='],
     'CARGO_TARGET_DIR=target',
-    // Node.js starts faster without certificates, which a registry on loopback does not need.
-    'NODE_EXTRA_CA_CERTS=',
   ]
 }

@@ -35,7 +35,7 @@ const bundlers: [tools: string, command: string, output: string][] = [
   ],
   ['vite@8', 'vite build --ssr example.mjs --outDir out', 'example.mjs'],
   [
-    'webpack@5 webpack-cli@7',
+    'webpack@5 webpack-cli@8',
     'webpack --entry ./example.mjs --target node --mode production --output-path out',
     'main.js',
   ],
@@ -81,6 +81,6 @@ test('Jest runs tests with it', async () => {
 })
 
 test('vitest runs tests with it', async () => {
-  const folder = await projectWith(file, ['vitest@4'], { 'a.test.mjs': testProgram })
+  const folder = await projectWith(file, ['vitest@5'], { 'a.test.mjs': testProgram })
   await bin(folder, 'vitest', 'run', '--globals')
 })

@@ -46,7 +46,7 @@ const versions: [version: string, refused: string[]][] = [
 
 test.each(versions)('TypeScript %s', async (version, refused) => {
   const folder = project()
-  const tools = [`typescript@~${version}.0`, '@types/node@20']
+  const tools = [`typescript@~${version}.0`, '@types/node@26']
   await run(folder, 'npm', 'install', '--ignore-scripts', file, ...tools)
   for (const [module, more] of Object.entries(settings)) {
     mkdirSync(join(folder, module))
