@@ -12,7 +12,7 @@ test('nothing is left out on Linux with glibc', () => {
 })
 
 test('on Windows, every test file runs that is not named as left out', () => {
-  const all = config({ mode: 'test' }).test.projects[0].test.include
+  const all = config.test.projects[0].test.include
   const passed = argumentsOn('win32-x64-msvc')
   const named = LEFT_OUT.filter(({ systems }) => systems.includes('win32-x64-msvc'))
   expect(all.filter((path) => !passed.includes(path)).sort()).toEqual(
