@@ -36,6 +36,19 @@ test.each<[string, (state: Shop) => unknown]>([
   ['delete', (state) => Reflect.deleteProperty(state, 'scores')],
   ['freezing', (state) => Object.freeze(state)],
   ['Map.set()', ({ orders }) => orders.set('b', { lines: [] })],
+  ['Map.getOrInsert()', ({ orders }) => orders.getOrInsert('b', { lines: [] })],
+  [
+    'Map.getOrInsertComputed()',
+    ({ orders }) => orders.getOrInsertComputed('b', () => ({ lines: [] })),
+  ],
+  [
+    'a change through an iterator helper',
+    ({ orders }) => orders.values().take(1).toArray()[0]?.lines.pop(),
+  ],
+  [
+    'a change through union()',
+    ({ members }) => Object.assign([...members.union(new Set())][0] ?? {}, { name: '' }),
+  ],
   ['Set.clear()', ({ members }) => members.clear()],
   ['a change through get()', ({ orders }) => orders.get('a')?.lines.pop()],
   ['a change through an iterator', ({ orders }) => [...orders][0]?.[1].lines.pop()],
@@ -93,6 +106,34 @@ test('a part has one view, and a constant needs none', async () => {
   expect(view.members.has(member as { name: string })).toBe(true)
 })
 
+test('set operations know an item by its view, and return a set that the caller may change', async () => {
+  const { members } = await viewOf(() => ({ members: new Set([{ name: 'Ada' }, { name: 'Bob' }]) }))
+  const [ada, bob] = members
+  const eve = { name: 'Eve' }
+  // A method iterates over the smaller of the two sets.
+  for (const others of [[], [eve], [eve, { name: 'Joe' }]]) {
+    const other = new Set([ada, ...others])
+    const expectItems = (set: Set<unknown>, items: unknown[]) =>
+      expect([...set].map((item) => items.indexOf(item))).toEqual([...items.keys()])
+    expectItems(members.union(other), [ada, bob, ...others])
+    expectItems(members.intersection(other), [ada])
+    expectItems(members.difference(other), [bob])
+    expectItems(members.symmetricDifference(other), [bob, ...others])
+    expectItems(other.difference(members), others)
+    expect(members.isDisjointFrom(other)).toBe(false)
+    expect(members.isSupersetOf(other)).toBe(others.length === 0)
+    expect(members.isSubsetOf(other.add(bob))).toBe(true)
+  }
+  expect([members.union(members).add(eve).size, members.size]).toEqual([3, 2])
+})
+
+test('a Temporal value in a state is handed out as it is', async () => {
+  const at = Temporal.Now.instant()
+  const view = await viewOf(() => ({ at }))
+  expect(view.at).toBe(at)
+  expect(copyState(view).at).toBe(at)
+})
+
 test('an instance keeps its methods and private fields', async () => {
   class Tally {
     list = [1, 2]
@@ -111,10 +152,12 @@ test('an instance keeps its methods and private fields', async () => {
 
 test('any state reads, prints and copies like its view', async () => {
   const kinds = { withMap: true, withSet: true, withDate: true, withTypedArray: true }
+  const jsonOf = (value: unknown) =>
+    JSON.stringify(value, (_, part) => (typeof part === 'bigint' ? `${part}n` : part))
   const check = async (value: unknown) => {
     const [view, state] = [await viewOf(() => ({ value: structuredClone(value) })), { value }]
     deepStrictEqual(inspect(copyState(view)), inspect(state))
-    expect([JSON.stringify(view), inspect(view)]).toEqual([JSON.stringify(state), inspect(state)])
+    expect([jsonOf(view), inspect(view)]).toEqual([jsonOf(state), inspect(state)])
     expect(view).toEqual(state)
   }
   await fc.assert(fc.property(fc.anything(kinds), check), cases(50))
@@ -164,6 +207,12 @@ describe('a view that the program keeps', () => {
       inspect(copyState(state)),
       "Map(1) { 'a' => [ 2, 3 ] }",
     ])
+    // Neither console.dir() nor the REPL shows the deleted event of 'b'.
+    for (const options of [{ customInspect: false }, { showProxy: true }]) {
+      const printed = inspect(byEntity, { ...options, depth: null })
+      expect(printed).toContain("'a' =>")
+      expect(printed).not.toContain("'b'")
+    }
   })
 
   test('stays as it is if apply returns a new state for each event', async () => {

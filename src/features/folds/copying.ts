@@ -7,10 +7,6 @@ import { isPlainDate } from '../../base/plain-date.js'
 const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, isFrozen, keys } =
   Object
 
-/** The key of the method by which `console.log()` prints an object. It is no part of the data. */
-export const INSPECT = Symbol.for('nodejs.util.inspect.custom')
-const isDataKey = (key: symbol): boolean => key !== INSPECT
-
 /** How deep the fast scan goes. It does not track visited objects, so a cycle would never end without this limit. */
 const MAX_FAST_DEPTH = 100
 
@@ -107,7 +103,7 @@ function flawInFields(
   scan: Scan,
   levels: number,
 ): string | undefined {
-  if (getOwnPropertySymbols(value).some(isDataKey)) return 'it has a member whose key is a symbol'
+  if (getOwnPropertySymbols(value).length > 0) return 'it has a member whose key is a symbol'
   for (const key of keys(value)) {
     if (getOwnPropertyDescriptor(value, key)?.get !== undefined) return `it has the getter '${key}'`
     const flaw = flawIn(value[key], value, scan, levels)

@@ -1,11 +1,12 @@
 // Gives callers a deep read-only view of a projection's state. `apply` and the saving use the state itself, and pay
 // nothing. Freezing would break `apply`, and a copy for each caller would take too long for a large state.
 
+import { inspect } from 'node:util'
 import { isArrayBuffer, isDataView, isDate, isMap, isSet } from 'node:util/types'
 import { invalidArgument } from '../../base/coded-error.js'
 import { isObject, kindOf } from '../../base/contents.js'
 import type { ReadonlyState, WritableState } from '../../types/index.js'
-import { INSPECT, isBuiltIn, isPlain } from './copying.js'
+import { isBuiltIn, isPlain } from './copying.js'
 
 type Members = Record<PropertyKey, unknown>
 type Collection = Map<unknown, unknown> | Set<unknown>
@@ -61,7 +62,7 @@ export class StateViews {
   of(value: unknown): unknown {
     if (!isObject(value)) return value
     const view = this.#views.get(value)
-    if (view !== undefined && view.isLocked !== Object.isExtensible(value)) return view.proxy
+    if (view !== undefined) return view.proxy
     return this.#create(value)?.proxy ?? copyOfLeaf(value) ?? value
   }
 
@@ -89,7 +90,7 @@ export class StateViews {
       if (view === undefined || view.successor !== undefined) continue
       if (!isObject(after) || kindOf(before) !== kindOf(after)) continue
       view.successor = views.#views.get(after) ?? views.#create(after)
-      if (view.successor !== undefined) view.printAsSuccessor()
+      if (view.successor !== undefined) view.target.value = view.successor.proxy
       const follow = (part: unknown, other: () => unknown): void => {
         if (this.#views.has(part as object)) pairs.push([part, other()])
       }
@@ -110,32 +111,50 @@ function toJSON(this: object, key?: string): unknown {
   return key === undefined ? copyState(this) : sourceOf(this)
 }
 
-function printed(this: object): unknown {
-  return sourceOf(this)
+/**
+ * The target of a view's proxy, which only printing looks at. `console.log()` bypasses the traps, and would show the state
+ * itself as `Proxy({ … })`, with data that may have been deleted since. A frozen target would also restrict the traps.
+ */
+class Target {
+  /** What is shown where custom inspection is off, as in `console.dir()`. */
+  value: object
+
+  constructor(value: object) {
+    this.value = value
+  }
+
+  [inspect.custom](): object {
+    return handlers.get(this)?.source ?? this.value
+  }
+}
+
+/** `Array.isArray()` looks at the target too. */
+class ArrayTarget extends Array {
+  value: object
+
+  constructor(value: object) {
+    super()
+    this.value = value
+  }
+
+  [inspect.custom](): object {
+    return handlers.get(this)?.source ?? this.value
+  }
 }
 
 /** The handler for a plain object or an array. */
 class View implements ProxyHandler<object> {
   readonly proxy: object
-  /** Whether the object was frozen or sealed when the view was made. */
-  readonly isLocked: boolean
+  readonly target: Target
   successor: View | undefined
   readonly #views: StateViews
   readonly #source: object
-  readonly #target: object
 
   constructor(views: StateViews, source: object) {
     this.#views = views
     this.#source = source
-    this.isLocked = !Object.isExtensible(source)
-    // A proxy must report the members of a frozen target as they are. The traps never read their target.
-    this.#target = this.isLocked ? shallowCopyOf(source) : source
-    this.proxy = new Proxy(this.#target, this)
-  }
-
-  /** `console.log()` prints the target of a proxy, which may have deleted data by now. */
-  printAsSuccessor(): void {
-    Reflect.defineProperty(this.#target, INSPECT, { value: printed, configurable: true })
+    this.target = Array.isArray(source) ? new ArrayTarget(source) : new Target(source)
+    this.proxy = new Proxy(this.target, this)
   }
 
   get #latest(): View {
@@ -165,6 +184,10 @@ class View implements ProxyHandler<object> {
     return key in this.source
   }
 
+  getPrototypeOf(): object | null {
+    return Object.getPrototypeOf(this.source)
+  }
+
   ownKeys(): (string | symbol)[] {
     return Reflect.ownKeys(this.source)
   }
@@ -187,8 +210,6 @@ class View implements ProxyHandler<object> {
 
 function shallowCopyOf(source: object): object {
   if (Array.isArray(source)) return [...source]
-  if (isMap(source)) return new Map(source)
-  if (isSet(source)) return new Set(source)
   return Object.setPrototypeOf({ ...source }, Object.getPrototypeOf(source))
 }
 
@@ -203,7 +224,13 @@ class InstanceView extends View {
 
 class CollectionView extends InstanceView {
   override get(target: object, key: PropertyKey): unknown {
-    return (key in this.source ? COLLECTION_METHODS[key] : undefined) ?? super.get(target, key)
+    const { source } = this
+    if (!(key in source)) return undefined
+    return (
+      COLLECTION_METHODS[key] ??
+      SET_OPERATIONS.get((source as Members)[key]) ??
+      super.get(target, key)
+    )
   }
 }
 
@@ -249,6 +276,41 @@ const COLLECTION_METHODS: Members & ThisType<Collection> = {
     return isMap(viewOf(this).source) ? this.entries() : this.values()
   },
 }
+
+/** Runs a method such as `union()`, for which an item and its view are the same. A resulting set is the caller's own. */
+function combine(view: View, method: Operation, other: ReadonlySetLike<unknown>): unknown {
+  const source = view.source as Set<unknown>
+  const result = method.call(source, {
+    size: other.size,
+    has: (item) => other.has(view.part(item)) || (isSet(other) && other.has(item)),
+    keys: () =>
+      Iterator.from(other.keys()).map((item) =>
+        source.has(sourceOf(item)) ? sourceOf(item) : item,
+      ),
+  })
+  if (!isSet(result)) return result
+  return new Set(result.values().map((item) => (source.has(item) ? view.part(item) : item)))
+}
+
+type Operation = (other: ReadonlySetLike<unknown>) => unknown
+
+/** The replacement of each built-in method that takes another set. */
+const SET_OPERATIONS = new Map<unknown, Operation>(
+  [
+    Set.prototype.union,
+    Set.prototype.intersection,
+    Set.prototype.difference,
+    Set.prototype.symmetricDifference,
+    Set.prototype.isSubsetOf,
+    Set.prototype.isSupersetOf,
+    Set.prototype.isDisjointFrom,
+  ].map((method) => [
+    method,
+    function (this: object, other) {
+      return combine(viewOf(this), method, other)
+    },
+  ]),
+)
 
 /**
  * Returns a deep copy of a projection's state, or of a part of it. The state itself is a read-only view, so use a copy to
