@@ -366,8 +366,8 @@ test('a value that JSON would lose is refused, but not one that Emmett stores as
   const append = (value: unknown) => events.appendToStream('s', [{ type: 'Set', data: { value } }])
   for (const value of [new Map(), new Set([1]), Number.NaN, new Date(Number.NaN), new Error('x')])
     await rejectedArgument(() => append([value]), 'events[0].data.value[0]')
-  await append([5n, new Date(0), Buffer.of(1)])
-  const value = ['5', '1970-01-01T00:00:00.000Z', { type: 'Buffer', data: [1] }]
+  await append([5n, new Date(0), Buffer.of(1), Temporal.PlainDate.from('2030-01-02')])
+  const value = ['5', '1970-01-01T00:00:00.000Z', { type: 'Buffer', data: [1] }, '2030-01-02']
   expect((await events.readStream('s')).events).toMatchObject([{ data: { value } }])
 })
 

@@ -32,6 +32,13 @@ test('true expectations pass', async () => {
     .rejects({ code: 'ERR_INVALID_ARGUMENT' })
 })
 
+test('Temporal values in a state are compared by their content', async () => {
+  const on = (day: number) => ({ days: [new Temporal.PlainDate(2030, 1, day)] })
+  const due = { initial: () => on(1), apply: () => on(2) }
+  await given(placed).folds(due, 'order:1', on(2))
+  await expect(given(placed).folds(due, 'order:1', on(3))).rejects.toThrow(/2030-01-03/)
+})
+
 test.each([
   () => given(placed).when(pay).appends(),
   () => given(placed).when(pay).appends(paid, paid),

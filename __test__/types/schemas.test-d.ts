@@ -38,6 +38,8 @@ export async function dates(): Promise<void> {
   await typed.append({ ...event, fact: 'grown', payload: { name: 'a', children: [] } })
   // @ts-expect-error a Date would be read back as a string
   await typed.append({ ...event, payload: { uses: [{ at: new Date() }] } })
+  // @ts-expect-error so would a Temporal value
+  await typed.append({ ...event, payload: { uses: [] }, metadata: { at: Temporal.Now.instant() } })
   // @ts-expect-error also in metadata
   await typed.append({ ...event, payload: { uses: [] }, metadata: { at: new Date() } })
 }

@@ -16,7 +16,7 @@ function write(value: unknown): string {
   return Buffer.from(packer.written()).toString('utf8')
 }
 
-const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown }
+const { rawJSON: raw } = JSON as JSON & { rawJSON(text: string): unknown }
 const foreign = <T>(code: string): T => runInNewContext(code) as T
 /** Takes the class as text, so that no compiler changes it. */
 const instanceOf = (source: string): object => foreign(`new (${source})()`)
@@ -73,6 +73,7 @@ const stored: readonly [string, () => unknown][] = [
   ['a typed array with a toJSON', () => withToJson(Uint8Array.of(1), 'AQ==')],
   ['an Error with a toJSON', () => withToJson(new Error('x'), { message: 'x' })],
   ['a RegExp with a toJSON', () => withToJson(/x/, 'x')],
+  ['an instant with a toJSON', () => withToJson(new Temporal.Instant(5n), 5)],
   ['a Date with a toJSON', () => withToJson(new Date(5), 5)],
   ['a getter', () => Object.defineProperty({ a: 1 }, 'b', { get: () => 2, enumerable: true })],
   ['a class with private members and a toJSON', () => withToJson(new Secret(), 5)],
@@ -117,6 +118,10 @@ const refused: readonly [string, () => unknown, RegExp][] = [
   ['a function', () => () => {}, /function/],
   ['a Date', () => new Date(5), /is a Date.*toISOString\(\)/],
   ['a Date of another realm', () => foreign('new Date(5)'), /is a Date/],
+  ['an instant', () => Temporal.Now.instant(), /is a Temporal value.*toString\(\)/],
+  ['a duration', () => Temporal.Duration.from('PT1S'), /is a Temporal value/],
+  ['a day of another realm', () => foreign('Temporal.Now.plainDateISO()'), /is a Temporal value/],
+  ['a toJSON that gives an instant', () => withToJson({}, Temporal.Now.instant()), /is a Temporal/],
   ['a subclass of Date', () => new (class extends Date {})(5), /is a Date/],
   ['a toJSON that gives a Date', () => withToJson({}, new Date(5)), /is a Date/],
   ['a getter of a class', () => new Secret(), /instance of Secret.*'cents'.*toJSON\(\)/],
@@ -172,8 +177,7 @@ describe('is stored as JSON.stringify gives it:', () => {
     expect(write(make())).toBe(JSON.stringify(make()))
   })
 
-  test.runIf(rawJSON)('the text of JSON.rawJSON', () => {
-    const raw = (text: string) => rawJSON?.(text)
+  test('the text of JSON.rawJSON', () => {
     const value = {
       n: raw('9007199254740993'),
       list: [raw('1e1000'), raw('"\\ud83d"'), raw('null')],

@@ -4,10 +4,20 @@
 export const DATE_REFUSED =
   'is a Date, which would be read back as a string: pass date.toISOString(), and declare it as a string, in zod with z.iso.datetime()'
 
+export const TEMPORAL_REFUSED =
+  'is a Temporal value, which would be read back as a string: pass its toString(), and declare it as a string'
+
+/** Recognises the values of any realm, and needs no `Temporal` in the runtime. */
+export const isTemporal = (value: unknown): value is { toJSON(): string } =>
+  typeof value === 'object' &&
+  String((value as { [Symbol.toStringTag]?: unknown } | null)?.[Symbol.toStringTag]).startsWith(
+    'Temporal.',
+  )
+
 const sourceOf = (code: unknown): string =>
   typeof code === 'function' ? Function.prototype.toString.call(code) : ''
 
-/** Whether a date has a `toJSON()` of the program's own, rather than the built-in one of any realm. */
+/** Whether a date or a Temporal value has a `toJSON()` of the program's own, rather than the built-in one of any realm. */
 export function hasOwnToJson({ toJSON }: { toJSON?: unknown }): boolean {
   if (typeof toJSON !== 'function') return false
   return toJSON.name !== 'toJSON' || !/\[native code\]\s*\}$/.test(sourceOf(toJSON))

@@ -3,7 +3,13 @@
 
 import { invalidArgument } from '../base/coded-error.js'
 import { describe, isRecord } from '../base/describe.js'
-import { DATE_REFUSED, hasOwnToJson, instanceProblem } from '../base/lost-in-json.js'
+import {
+  DATE_REFUSED,
+  hasOwnToJson,
+  instanceProblem,
+  isTemporal,
+  TEMPORAL_REFUSED,
+} from '../base/lost-in-json.js'
 import { refuseEntityStar, refuseScopeStar } from '../base/validate/no-pattern.js'
 import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
 import type { Filter } from '../types/index.js'
@@ -70,7 +76,7 @@ function base64Of(bytes: Uint8Array): { base64: string } {
 
 /**
  * Like `JSON.stringify()`, but rejects values that it would drop or replace. A filter may contain bigints, but neither
- * dates nor undefined. An event may contain no dates.
+ * dates nor undefined. An event may contain neither dates nor Temporal values.
  */
 export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', depth = 0): string {
   const isFilter = of === 'filter'
@@ -80,6 +86,8 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
   const inner = (one: unknown, key: string): string => jsonOf(one, path + key, of, depth + 1)
   if (of === 'event' && (isDate(value) || (isDate(given) && !hasOwnToJson(given))))
     throw invalidArgument(path, DATE_REFUSED)
+  if (of === 'event' && (isTemporal(value) || (isTemporal(given) && !hasOwnToJson(given))))
+    throw invalidArgument(path, TEMPORAL_REFUSED)
   // The server applies the exact limit, which does not count the levels of a request.
   if (depth > MAX_DEPTH + 1)
     throw invalidArgument(path.slice(0, 100), 'contains itself, or is nested too deeply')

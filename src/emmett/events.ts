@@ -5,6 +5,7 @@ import { Store, uuidFrom } from '../../index.js'
 import { JSON_ENCODER, type JsonEncoderOf } from '../base/adapter-keys.js'
 import { describe, isRecord } from '../base/describe.js'
 import { invalidArgument } from '../base/errors.js'
+import { isTemporal } from '../base/lost-in-json.js'
 import { parseJson } from '../base/platform.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { EmmettEvent, Stored } from './types.js'
@@ -24,10 +25,12 @@ const membersOf = (metadata: unknown): object | undefined =>
 
 const jsonEncoder: JsonEncoderOf = Object(Store)[JSON_ENCODER]
 
-/** Emmett's programs expect a bigint, a `Date` and a `Buffer` to be stored as Emmett's own stores write them. */
+/** Emmett's programs expect a bigint, a `Date`, a Temporal value and a `Buffer` to be stored as Emmett's own stores write them. */
 const encode = jsonEncoder((value) => {
   if (typeof value === 'bigint') return String(value)
-  return isDate(value) || Buffer.isBuffer(value) ? (value.toJSON() ?? undefined) : undefined
+  return isDate(value) || isTemporal(value) || Buffer.isBuffer(value)
+    ? (value.toJSON() ?? undefined)
+    : undefined
 })
 
 /** Converts a value to plain JSON, or throws if that would lose a part of it. */

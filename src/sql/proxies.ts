@@ -1,4 +1,5 @@
 // Wraps a connection, and the statements and query builders that come from it, so that every call passes an interceptor.
+import { isTemporal } from '../base/lost-in-json.js'
 import { isDateValue } from '../base/validate/clock.js'
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
 import { controlIn, misuse } from './transaction-control.js'
@@ -60,6 +61,7 @@ function isHandle(value: unknown): value is object {
     Array.isArray(value) ||
     ArrayBuffer.isView(value) ||
     isDateValue(value) ||
+    isTemporal(value) ||
     isPlainPromise(value)
   )
 }

@@ -46,10 +46,12 @@ type MemberOrAbsent<E, K extends string> = K extends keyof E
   ? Pick<E, K>
   : { readonly [P in K]?: undefined }
 type Collection = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
-/** Includes `true` if a type has a `Date`, a `Map` or a `Set` within its first levels. The limit lets a type be recursive. */
+/** Temporal values are matched by their tag, because a program's `lib` may not declare them. */
+type DateOrTemporal = Date | { readonly [Symbol.toStringTag]: `Temporal.${string}` }
+/** Includes `true` if a type has a date, a `Map` or a `Set` within its first levels. The limit lets a type be recursive. */
 export type HasRefused<T, Levels extends 0[] = []> = 0 extends 1 & T
   ? false
-  : T extends Date
+  : T extends DateOrTemporal
     ? true
     : Levels['length'] extends 5
       ? false
@@ -64,7 +66,7 @@ export type HasRefused<T, Levels extends 0[] = []> = 0 extends 1 & T
               : false
 /** A type with strings in place of its dates, and without its maps and sets, because an append refuses all three. */
 type WithoutRefused<T> = true extends HasRefused<T> ? RefusedReplaced<T> : T
-type RefusedReplaced<T> = T extends Date
+type RefusedReplaced<T> = T extends DateOrTemporal
   ? string
   : T extends Collection
     ? never

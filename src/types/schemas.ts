@@ -45,7 +45,7 @@ type InputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>[
 type OutputOf<S extends StandardSchemaV1> = NonNullable<S['~standard']['types']>['output']
 type AcceptedInput<S extends StandardSchemaV1> =
   true extends HasRefused<OutputOf<S>>
-    ? 'The schema returns a Date, a Map or a Set, which an append refuses. Let it return JSON, as z.iso.datetime() and z.array() do.'
+    ? 'The schema returns a Date, a Temporal value, a Map or a Set, which an append refuses. Let it return JSON, as z.iso.datetime() and z.array() do.'
     : InputOf<S>
 
 /**

@@ -4,6 +4,7 @@ import { isDate } from 'node:util/types'
 import type { Bytes, ClockRange } from '../../types/index.js'
 import { describe } from '../describe.js'
 import { invalidArgument, wrapThrown } from '../errors.js'
+import { isTemporal } from '../lost-in-json.js'
 import { isBytes } from './bytes.js'
 import { NS_PER_MS, PreciseDate, readTime } from './time.js'
 
@@ -78,6 +79,8 @@ export function refusedClock(value: unknown, argument: string): Error {
 }
 
 function adviceFor(value: unknown): string {
+  if (isTemporal(value) && 'epochNanoseconds' in value)
+    return ': use clock.fromNs() with its epochNanoseconds'
   if (typeof value === 'bigint') return `: use clock.fromNs(${value}n)`
   if (typeof value === 'number' && !Number.isNaN(new Date(value).getTime())) {
     return value < SECONDS.end && value > SECONDS.start
