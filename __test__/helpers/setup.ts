@@ -1,11 +1,7 @@
 // Runs before each test file. A hook at the top of another helper would reach only the first file of a process.
-import { afterAll, afterEach, beforeEach, expect, vi } from 'vitest'
+import { afterAll, afterEach, beforeEach, vi } from 'vitest'
 import { closeStores, removeFolders, runEndings } from './cleanup.js'
 import { failOnWarnings } from './warnings.js'
-
-// Node.js 20 starts three times slower with this variable. Only the tests of the package need it, to reach a registry.
-if (!/__test__.package/.test(expect.getState().testPath ?? ''))
-  delete process.env.NODE_EXTRA_CA_CERTS
 
 // No test may use a developer's AWS account, or ask a metadata service for credentials.
 for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) delete process.env[name]

@@ -24,7 +24,7 @@ export function toolProgram(name: keyof typeof PROGRAMS): string {
   return fileURLToPath(new URL(`node_modules/${PROGRAMS[name]}`, folder))
 }
 
-/** Gives the file URL of a library, for `import()`. better-sqlite3 needs Node.js 22 or newer. */
+/** Gives the file URL of a library, for `import()`. */
 export function toolModule(name: string): string {
   return pathToFileURL(createRequire(folder).resolve(name)).href
 }

@@ -259,9 +259,8 @@ export async function simulate(given, journal) {
       for (const [name, one] of Object.entries({ ...tenants, store, vault: encryption.vault }))
         await tracked(`closing ${name}`, one.close())
       agent.destroy()
-      // This closes the idle connections of fetch(), which the parent then checks. On Node.js 20, the promise never settles
-      // if the first connection of the process was cut while fetch() was still loading its HTTP parser.
-      void globalThis[Symbol.for('undici.globalDispatcher.1')]?.destroy()
+      // This closes the idle connections of fetch(), which the parent then checks.
+      await globalThis[Symbol.for('undici.globalDispatcher.2')]?.destroy()
       if (table) await tracked('the end of the table', table.stopped)
       if (followers) await tracked('the end of the followers', followers.stopped)
     },

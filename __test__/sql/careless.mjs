@@ -1,5 +1,5 @@
 // Runs careless forms of `apply` with one driver, and prints each one's rows and failures. This is a process of its own,
-// because some drivers need a newer Node.js, and because an unhandled rejection must fail the test.
+// because an unhandled rejection must fail the test.
 import { createRequire } from 'node:module'
 import { setImmediate as turn } from 'node:timers/promises'
 import { Store } from 'tetralog'

@@ -11,15 +11,14 @@ import { blocks } from '../server/documented.js'
 vi.setConfig({ testTimeout: 90_000 })
 
 const PROGRAM = fileURLToPath(new URL('careless.mjs', import.meta.url))
-const NEWEST = process.env.TETRALOG_NEWEST_NODE
 const [KYSELY, DRIZZLE] = blocks('guides/sql.md', 'js').match(/^const adapter = \{.*?^\}/gms) ?? []
 
 const applied = { rows: '0,1,2', failures: 0, stops: 0 }
 const retried = { ...applied, failures: 1 }
 const stopped = { ...applied, stops: 1 }
 
-async function expectOnce(setup: Record<string, unknown>, node = process.execPath): Promise<void> {
-  const { stdout } = await promisify(execFile)(node, [PROGRAM, JSON.stringify(setup)], {
+async function expectOnce(setup: Record<string, unknown>): Promise<void> {
+  const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, JSON.stringify(setup)], {
     timeout: 80_000,
   })
   expect(JSON.parse(stdout)).toEqual({
@@ -49,7 +48,7 @@ async function expectOnce(setup: Record<string, unknown>, node = process.execPat
 
 test('node-sqlite3-wasm', () => expectOnce({ driver: 'node-sqlite3-wasm', builder: 'none' }))
 
-test.runIf(hasTools && NEWEST).each([
+test.runIf(hasTools).each([
   { driver: 'node:sqlite', builder: 'none' },
   { driver: 'better-sqlite3', builder: 'none' },
   { driver: 'better-sqlite3', builder: 'drizzle' },
@@ -58,18 +57,17 @@ test.runIf(hasTools && NEWEST).each([
     builder: 'kysely',
     adapterSource: KYSELY?.replace(/.*SET LOCAL.*/, ''),
   },
-])('$driver with the builder $builder (needs __test__/tools)', (setup) => expectOnce(setup, NEWEST))
+])('$driver with the builder $builder (needs __test__/tools)', (setup) => expectOnce(setup))
 
 const refusalOf = (adapter: string) => {
   // An unhandled rejection must not pass for the refusal.
   const adapterSource = `process.on('unhandledRejection', () => process.exit(2))
     process.on('uncaughtException', (error) => setImmediate(() => { console.error(error); process.exit(1) }))
     const adapter = ${adapter}`
-  return expect(expectOnce({ driver: 'better-sqlite3', builder: 'drizzle', adapterSource }, NEWEST))
-    .rejects
+  return expect(expectOnce({ driver: 'better-sqlite3', builder: 'drizzle', adapterSource })).rejects
 }
 
-describe.runIf(hasTools && NEWEST)('Drizzle on better-sqlite3 (needs __test__/tools)', () => {
+describe.runIf(hasTools)('Drizzle on better-sqlite3 (needs __test__/tools)', () => {
   test.each([
     '(work) => db.transaction(work)',
     '(work) => db.transaction(async (tx) => { await work(tx) })',

@@ -17,18 +17,17 @@ import { randomOf } from '../rpc/random.mjs'
 import { collected, served } from '../server/servers.js'
 
 const MEMBER = fileURLToPath(new URL('member.mjs', import.meta.url))
-const NEWEST = process.env.TETRALOG_NEWEST_NODE
 const timeout = 240_000 * SCALE
 
 const soon = <T>(check: () => T | Promise<T>) =>
   vi.waitFor(check, { timeout: 90_000, interval: 20 })
 
 /** Three processes, of which a killed one is replaced. One that ends by itself has failed a check. */
-async function membersOn(store: Store, node: string, driver: string, address: string) {
+async function membersOn(store: Store, driver: string, address: string) {
   const given = JSON.stringify({ url: (await served({ store })).url, driver, address })
   const failures: string[] = []
   const start = () => {
-    const child = spawn(node, [MEMBER, given], { stdio: ['ignore', 'pipe', 'pipe'] })
+    const child = spawn(process.execPath, [MEMBER, given], { stdio: ['ignore', 'pipe', 'pipe'] })
     const [output, errors] = [collected(child.stdout), collected(child.stderr)]
     const ended = once(child, 'close').then(
       ([, signal]) => signal === 'SIGKILL' || failures.push(errors()),
@@ -101,7 +100,7 @@ async function expectAppliedOnce(
 test.runIf(hasPostgres)('PostgreSQL gets every event once', { timeout }, async () => {
   const [store, postgres] = [await memoryStore(), await startPostgres()]
   atEnd(() => postgres.stop())
-  const members = await membersOn(store, process.execPath, 'pg', postgres.connectionString)
+  const members = await membersOn(store, 'pg', postgres.connectionString)
   await killActive(members, 3)
 
   // It keeps its lease, so a standby steps in. PostgreSQL ends the frozen transaction, whose locks are in the way.
@@ -120,17 +119,12 @@ test.runIf(hasPostgres)('PostgreSQL gets every event once', { timeout }, async (
   await expectAppliedOnce(store, postgres.query)
 })
 
-test.runIf(hasTools && NEWEST).each(['node:sqlite', 'better-sqlite3'])(
+test.runIf(hasTools).each(['node:sqlite', 'better-sqlite3'])(
   'a file of %s gets every event once (needs __test__/tools)',
   { timeout },
   async (name) => {
     const [store, file] = [await memoryStore(), join(temporaryFolder(), 'tables.db')]
-    const members = await membersOn(
-      store,
-      NEWEST as string,
-      name === 'node:sqlite' ? name : toolModule(name),
-      file,
-    )
+    const members = await membersOn(store, name === 'node:sqlite' ? name : toolModule(name), file)
     await killActive(members, 3)
     const frozen = await freezeInTransaction(members)
     await sleep(1000)
@@ -140,7 +134,7 @@ test.runIf(hasTools && NEWEST).each(['node:sqlite', 'better-sqlite3'])(
 
     // This driver does not roll back the journal that a kill may have left.
     const recover = `new (require('node:sqlite').DatabaseSync)(process.argv[1]).exec('SELECT * FROM applied')`
-    await once(spawn(NEWEST as string, ['-e', recover, file], { stdio: 'ignore' }), 'close')
+    await once(spawn(process.execPath, ['-e', recover, file], { stdio: 'ignore' }), 'close')
     const database = new sqlite.Database(file)
     await expectAppliedOnce(store, async (text) => database.all(text)).finally(() =>
       database.close(),

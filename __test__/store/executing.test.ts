@@ -153,12 +153,19 @@ describe('within a decision, another one on the same entity', () => {
         await store.execute(count, 'c', async () => void (await decideOn('b')))
         return event
       })
+    const afterWaiting = () =>
+      store.execute(count, 'd', async () => {
+        await store.version('d')
+        await decideOn('d')
+        return event
+      })
     const errors = await Promise.all(
-      [direct, indirect].map((call) => rejectedArgument(call, 'execute()')),
+      [direct, indirect, afterWaiting].map((call) => rejectedArgument(call, 'execute()')),
     )
     for (const { message } of errors) expect(message).toMatch(/within `decide`.* return all events/)
     // Each inner decision was stored once, and none of the outer ones.
     expect([await store.version('a'), await store.version('b')]).toEqual([0, 0])
+    expect(await store.version('d')).toBe(0)
   })
 
   test('has its turn if the first one does not wait for it', async () => {

@@ -37,14 +37,10 @@ function throwing(error: Error): object {
   return new Proxy({}, traps)
 }
 
-type Resizable = ArrayBuffer & { resize(length: number): void }
-type Sized<B> = new (length: number, options: { maxByteLength: number }) => B
-
-// Members that Node.js 20 has, and the types of ES2023 do not.
-const resizable = (length: number, maxByteLength: number): Resizable =>
-  new (ArrayBuffer as unknown as Sized<Resizable>)(length, { maxByteLength })
-const growable = (length: number, maxByteLength: number): SharedArrayBuffer =>
-  new (SharedArrayBuffer as Sized<SharedArrayBuffer>)(length, { maxByteLength })
+const resizable = (length: number, maxByteLength: number) =>
+  new ArrayBuffer(length, { maxByteLength })
+const growable = (length: number, maxByteLength: number) =>
+  new SharedArrayBuffer(length, { maxByteLength })
 
 function revoked(): object {
   const { proxy, revoke } = Proxy.revocable({}, {})
@@ -250,7 +246,7 @@ onEachBackend((make) => {
           port1.postMessage(bytes, [bytes.buffer])
           expect(receiveMessageOnPort(port2)?.message).toHaveLength(length)
         } catch (error) {
-          // From Node 21 on.
+          // A buffer that events share cannot be transferred.
           expect(error).toMatchObject({ name: 'DataCloneError' })
         }
       }

@@ -1,6 +1,5 @@
 // The program behind `npm run bench commands`. It measures what an application does: load a state, decide, and append.
 import { runProgram } from '../program.js'
-import { Cleanup } from './cleanup.js'
 import { measureByHand } from './measure-by-hand.js'
 import { measureLoneCalls } from './measure-calls.js'
 import { measureCoupons } from './measure-coupons.js'
@@ -15,7 +14,7 @@ await runProgram({
   events: `cold orders, and events stored before coupons and lone calls; a round lasts 1 ms for ${eventsForOneMs} of them`,
   usual,
   async work(settings, measure, isSelected) {
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const rivals = findRivals(settings.folder, settings.events <= usual.smoke, cleanup)
     const suite = { ...settings, rivals, measure, isSelected }
     for (const measureIn of [measureOrders, measureHot, measureCold]) {

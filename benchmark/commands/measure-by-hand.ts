@@ -1,5 +1,4 @@
 // The order service with `execute()`, beside a hand-written read and append on the same store.
-import { Cleanup } from './cleanup.js'
 import { loading } from './handlers.js'
 import { subjects } from './names.js'
 import { orders } from './orders.js'
@@ -17,7 +16,7 @@ export async function measureByHand(suite: Suite) {
     if (rows.length === 0) continue
     const way = label === node ? await suite.rivals.postgres() : label
     if (way === undefined) continue
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const tetralog = await plainTetralog(orders, suite.folder, way, cleanup)
     const store = { ...tetralog.store, execute: loading(orders, tetralog.store) }
     const sides = [tetralog, { name: 'by hand', kind: 'control', store } as const]

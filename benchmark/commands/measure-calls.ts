@@ -2,7 +2,6 @@
 import type { Unit } from '../measurement.js'
 import { touch } from '../measurements/sink.js'
 import { randomNumbers } from '../workload.js'
-import { Cleanup } from './cleanup.js'
 import { replay } from './domain.js'
 import { subjects } from './names.js'
 import { type OrderEvent, orders } from './orders.js'
@@ -59,7 +58,7 @@ const nameOf = (call: string) => `${subjects.loneCalls}, ${call}`
 export async function measureLoneCalls(suite: Suite) {
   const chosen = calls.filter(([call]) => suite.isSelected(nameOf(call)))
   if (chosen.length === 0) return
-  await using cleanup = new Cleanup()
+  await using cleanup = new AsyncDisposableStack()
   const sides = [
     await plainTetralog(orders, suite.folder, 'connected', cleanup),
     ...sidesFor(1, await connectedRivals<OrderEvent>(suite, cleanup)),

@@ -1,6 +1,5 @@
 // Commands over a query, beside SERIALIZABLE transactions of PostgreSQL.
 import type { Settings } from '../measurement.js'
-import { Cleanup } from './cleanup.js'
 import { redeemed } from './coupons.js'
 import { subjects } from './names.js'
 import { couponsInPostgres } from './postgres-coupons.js'
@@ -26,7 +25,7 @@ async function prepare(settings: Settings, sides: readonly Side<CouponStore>[]) 
 export async function measureCoupons(suite: Suite) {
   const rows = selected(suite, subjects.coupons, 'connected', callerCounts)
   if (rows.length === 0) return
-  await using cleanup = new Cleanup()
+  await using cleanup = new AsyncDisposableStack()
   const postgres = await suite.rivals.postgres()
   const ours = await prepare(suite, [await couponsInTetralog(suite.folder, cleanup)])
   const theirs = await prepare(suite, postgres ? await couponsInPostgres(postgres, cleanup) : [])

@@ -1,5 +1,4 @@
 // Commands on entities with `execute()`, beside hand-written handlers on the other stores.
-import { Cleanup } from './cleanup.js'
 import { coldOrders } from './cold-orders.js'
 import { caching, inOneTransaction, loading, queued } from './handlers.js'
 import { subjects, variants } from './names.js'
@@ -23,11 +22,11 @@ import { alternatingClients, guidedTetralog, plainTetralog } from './tetralog.js
 export async function measureOrders(suite: Suite, way: Placement) {
   const rows = selected(suite, subjects.orders, way, callerCounts)
   if (rows.length === 0) return
-  await using cleanup = new Cleanup()
+  await using cleanup = new AsyncDisposableStack()
   const tetralog = await plainTetralog(orders, suite.folder, way, cleanup)
   const rivalsFor = await openRivals<OrderEvent>(suite, way, cleanup)
   for (const { name, callers } of rows) {
-    await using afterRow = new Cleanup()
+    await using afterRow = new AsyncDisposableStack()
     const sides = [
       tetralog,
       ...(callers > 1 ? [await guidedTetralog(orders, suite.folder, way, afterRow)] : []),
@@ -41,7 +40,7 @@ export async function measureOrders(suite: Suite, way: Placement) {
 
 export async function measureHot(suite: Suite, way: Placement) {
   for (const { name, callers } of selected(suite, subjects.hot, way, [manyCallers])) {
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const local = way === 'embedded' ? embeddedRivals<StockEvent>(suite, cleanup) : []
     const remote = way === 'connected' ? await connectedRivals<StockEvent>(suite, cleanup) : []
     // Queued commands append one at a time, as a lone caller does.
@@ -62,7 +61,7 @@ export async function measureHot(suite: Suite, way: Placement) {
 
 export async function measureCold(suite: Suite, way: Placement) {
   for (const { name, callers } of selected(suite, subjects.cold, way, callerCounts)) {
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const tetralog = await plainTetralog(orders, suite.folder, way, cleanup)
     const rivals = (await openRivals<OrderEvent>(suite, way, cleanup))(callers)
     const { stored, commandsOf } = coldOrders(suite.events, callers)
@@ -77,7 +76,7 @@ export async function measureCold(suite: Suite, way: Placement) {
 
 export async function measureTurns(suite: Suite) {
   for (const { name, callers } of selected(suite, subjects.turns, 'connected', [manyCallers])) {
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const tetralog = await alternatingClients(orders, suite.folder, cleanup)
     // These handlers keep no state, so it does not matter which client has had the previous command.
     const rivals = await connectedRivals<OrderEvent>(suite, cleanup)

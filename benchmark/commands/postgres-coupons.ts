@@ -2,7 +2,6 @@
 import pg from 'pg'
 import { batchSize } from '../contenders/subjects.js'
 import { groupsOf } from '../workload.js'
-import type { Cleanup } from './cleanup.js'
 import { type CouponEvent, type Redemption, redeem, tagsOf, usageFold } from './coupons.js'
 import { countEvents, createEvents, openPools, type PostgresServer, settle } from './postgres.js'
 import type { CouponStore, Side } from './stores.js'
@@ -94,7 +93,7 @@ function couponsIn(pool: pg.Pool, attempt: Attempt): CouponStore {
 /** All sides share one table. */
 export async function couponsInPostgres(
   server: PostgresServer,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<CouponStore>[]> {
   await createEvents(server, schema, cleanup)
   const attempts = {

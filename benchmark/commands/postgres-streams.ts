@@ -3,7 +3,6 @@ import type pg from 'pg'
 import type { EventType } from 'tetralog'
 import { batchSize } from '../contenders/subjects.js'
 import { groupsOf } from '../workload.js'
-import type { Cleanup } from './cleanup.js'
 import { countEvents, createEvents, openPools, type PostgresServer, settle } from './postgres.js'
 import type { RemoteStreams, Side } from './stores.js'
 
@@ -44,7 +43,7 @@ function streamsIn<E extends EventType>(pool: pg.Pool): RemoteStreams<E> {
 /** All sides share one table. */
 export async function streamsInPostgres<E extends EventType>(
   server: PostgresServer,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<RemoteStreams<E>>[]> {
   await createEvents(server, schema, cleanup)
   return (await openPools(server, cleanup, session)).map((pool, nth) => ({

@@ -1,7 +1,6 @@
 // A PostgreSQL server of the benchmark's own, and pools of connections to it.
 import pg from 'pg'
 import { type Postgres, startPostgres } from '../../__test__/helpers/journal-servers.js'
-import type { Cleanup } from './cleanup.js'
 
 /** Every commit is synced, as by default. */
 const settings = {
@@ -20,7 +19,7 @@ export interface PostgresServer extends Pick<Postgres, 'connectionString' | 'que
 
 export async function startTunedPostgres(
   poolSizes: readonly number[],
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<PostgresServer> {
   const { connectionString, query, stop } = await startPostgres({ settings })
   cleanup.defer(stop)
@@ -30,7 +29,11 @@ export async function startTunedPostgres(
 }
 
 /** Creates the table `events`. It is dropped afterwards, so that autovacuum does not disturb later measurements. */
-export async function createEvents(server: PostgresServer, schema: string, cleanup: Cleanup) {
+export async function createEvents(
+  server: PostgresServer,
+  schema: string,
+  cleanup: AsyncDisposableStack,
+) {
   await server.query(schema)
   cleanup.defer(() => server.query('DROP TABLE events'))
 }
@@ -49,7 +52,7 @@ export async function countEvents(pool: pg.Pool): Promise<number> {
 /** Opens a pool of each size, with all its connections. `session` has further settings for them. */
 export async function openPools(
   { connectionString, poolSizes }: PostgresServer,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
   session: readonly string[],
 ): Promise<pg.Pool[]> {
   // PostgreSQL would plan some prepared statements anew for every call.

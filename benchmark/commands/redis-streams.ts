@@ -3,7 +3,6 @@
 import type { EventType } from 'tetralog'
 import { batchSize } from '../contenders/subjects.js'
 import { groupsOf } from '../workload.js'
-import type { Cleanup } from './cleanup.js'
 import type { RedisClient, RedisServer, StreamEntry } from './redis.js'
 import type { RemoteStreams, Row, Side } from './stores.js'
 
@@ -42,7 +41,7 @@ function streamsIn<E extends EventType>(client: RedisClient): RemoteStreams<E> {
 /** All sides share one database. */
 export async function streamsInRedis<E extends EventType>(
   server: RedisServer,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<RemoteStreams<E>>[]> {
   const sides: Side<RemoteStreams<E>>[] = []
   for (const isPipelined of [false, true]) {

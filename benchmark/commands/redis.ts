@@ -1,7 +1,6 @@
 // A Redis server of the benchmark's own, which syncs every write before it answers, and connections to it.
 import { spawnSync } from 'node:child_process'
 import { freePort, Server } from '../../__test__/helpers/journal-servers.js'
-import type { Cleanup } from './cleanup.js'
 
 export type StreamEntry = readonly [id: string, fields: readonly string[]]
 
@@ -47,7 +46,10 @@ export function redisVersion(): string | undefined {
   return /v=(\S+)/.exec(stdout ?? '')?.[1]
 }
 
-export async function startRedis(Redis: RedisClass, cleanup: Cleanup): Promise<RedisServer> {
+export async function startRedis(
+  Redis: RedisClass,
+  cleanup: AsyncDisposableStack,
+): Promise<RedisServer> {
   const port = await freePort()
   const connect = async (enableAutoPipelining: boolean) => {
     const client = new Redis({

@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { hasPostgres } from '../../__test__/helpers/journal-servers.js'
 import { optionalPackage, type Package } from '../contenders/install.js'
 import type { DatabaseClass } from '../contenders/sqlite.js'
-import type { Cleanup } from './cleanup.js'
 import { type PostgresServer, startTunedPostgres } from './postgres.js'
 import { type RedisClass, type RedisServer, redisVersion, startRedis } from './redis.js'
 
@@ -28,7 +27,11 @@ export function requireOneDisk(folder: string): void {
 }
 
 /** A smoke run installs nothing, and tries one small pool. */
-export function findRivals(folder: string, isSmoke: boolean, cleanup: Cleanup): Rivals {
+export function findRivals(
+  folder: string,
+  isSmoke: boolean,
+  cleanup: AsyncDisposableStack,
+): Rivals {
   if (!isSmoke) requireOneDisk(folder)
   return {
     sqlite: once(() => optionalPackage<DatabaseClass>('better-sqlite3', !isSmoke)),

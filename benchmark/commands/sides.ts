@@ -1,6 +1,5 @@
 // Opens the other stores, and pairs stores with command handlers and workloads.
 import type { EventType } from 'tetralog'
-import type { Cleanup } from './cleanup.js'
 import type { Command, Handler } from './domain.js'
 import { variantName } from './names.js'
 import { streamsInPostgres } from './postgres-streams.js'
@@ -12,14 +11,17 @@ import type { Suite } from './suite.js'
 
 export type Placement = 'embedded' | 'connected'
 
-export function embeddedRivals<E extends EventType>({ rivals, folder }: Suite, cleanup: Cleanup) {
+export function embeddedRivals<E extends EventType>(
+  { rivals, folder }: Suite,
+  cleanup: AsyncDisposableStack,
+) {
   const sqlite = rivals.sqlite()
   return sqlite ? streamsInSqlite<E>(sqlite, folder, cleanup) : []
 }
 
 export async function connectedRivals<E extends EventType>(
   { rivals }: Suite,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<RemoteStreams<E>>[]> {
   const postgres = await rivals.postgres()
   const redis = await rivals.redis()
@@ -33,7 +35,7 @@ export async function connectedRivals<E extends EventType>(
 export async function openRivals<E extends EventType>(
   suite: Suite,
   way: Placement,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<(callers: number) => Side<Streams<E>>[]> {
   if (way === 'embedded') {
     const sides = embeddedRivals<E>(suite, cleanup)

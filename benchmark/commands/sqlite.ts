@@ -10,7 +10,6 @@ import {
   openSqlite,
   sqliteSetups,
 } from '../contenders/sqlite.js'
-import type { Cleanup } from './cleanup.js'
 import type { LocalStreams, Row, Side, Streams } from './stores.js'
 
 const schema = `
@@ -56,7 +55,7 @@ export function withGroupCommit<E>({ store, ...side }: Side<LocalStreams<E>>): S
 export function streamsInSqlite<E extends EventType>(
   { exports, version }: Package<DatabaseClass>,
   folder: string,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Side<LocalStreams<E>>[] {
   return sqliteSetups.map(({ name, pragmas }) => {
     const path = mkdtempSync(join(folder, 'sqlite-'))

@@ -7,7 +7,6 @@ import { postgresJournal } from 'tetralog/postgres'
 import { appendAhead, batchSize } from '../contenders/subjects.js'
 import { Server } from '../link/processes.js'
 import { groupsOf } from '../workload.js'
-import type { Cleanup } from './cleanup.js'
 import { type CouponEvent, redeem, tagsOf, usageFold } from './coupons.js'
 import type { Domain, Handler } from './domain.js'
 import { variantName, variants } from './names.js'
@@ -21,7 +20,7 @@ const newPath = (folder: string) => mkdtempSync(join(folder, 'store-'))
 async function open<E extends EventType = EventType>(
   folder: string,
   way: Way,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
   options: { readonly schemas?: Schemas } = {},
 ) {
   const path = newPath(folder)
@@ -48,7 +47,7 @@ export async function plainTetralog<S, E extends EventType>(
   domain: Domain<S, E>,
   folder: string,
   way: Way,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<Executor<S, E> & RemoteStreams<E>>> {
   const store = cleanup.use(await open(folder, way, cleanup))
   const fold = foldOf(domain)
@@ -66,7 +65,7 @@ export async function guidedTetralog<S, E extends EventType>(
   domain: Domain<S, E>,
   folder: string,
   way: Way,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<Executor<S, E>>> {
   const { schemas } = domain
   const store = cleanup.use(await open(folder, way, cleanup, { schemas }))
@@ -80,7 +79,7 @@ export async function guidedTetralog<S, E extends EventType>(
 export async function alternatingClients<S, E extends EventType>(
   domain: Domain<S, E>,
   folder: string,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<Executor<S, E>>> {
   const url = await cleanup.use(new Server(newPath(folder))).url
   const first = cleanup.use(await Store.connect(url))
@@ -97,7 +96,7 @@ export async function alternatingClients<S, E extends EventType>(
 
 export async function couponsInTetralog(
   folder: string,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side<CouponStore>> {
   const store = cleanup.use(await open<CouponEvent>(folder, 'connected', cleanup))
   const coupons: CouponStore = {

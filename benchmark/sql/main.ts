@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import pg from 'pg'
 import { Store } from 'tetralog'
 import { hasPostgres } from '../../__test__/helpers/journal-servers.js'
-import { Cleanup } from '../commands/cleanup.js'
 import { type PostgresServer, startTunedPostgres } from '../commands/postgres.js'
 import { leaveOut } from '../commands/rivals.js'
 import { optionalPackage } from '../contenders/install.js'
@@ -47,7 +46,7 @@ await runProgram({
     // A smoke run installs nothing.
     const mayInstall = events > usual.smoke
     const workload = new Workload(events)
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     const store = cleanup.use(await Store.open<ItemAdded>(join(folder, 'store')))
     await workload.fill(store)
 

@@ -1,7 +1,6 @@
 // The program behind `npm run bench timers`. It measures consumers with `due`, beside delayed jobs in PostgreSQL.
 import { readFileSync } from 'node:fs'
 import { hasPostgres } from '../../__test__/helpers/journal-servers.js'
-import { Cleanup } from '../commands/cleanup.js'
 import { startTunedPostgres } from '../commands/postgres.js'
 import { requireOneDisk } from '../commands/rivals.js'
 import { optionalPackage } from '../contenders/install.js'
@@ -42,7 +41,7 @@ function twoFigures(
 
 /** Fills a new store in new processes. Returns the rate, and the KiB by which anonymous memory has grown at its peak. */
 async function fill(run: Run, way: Way, order: 'schedule' | 'appendOnly') {
-  await using cleanup = new Cleanup()
+  await using cleanup = new AsyncDisposableStack()
   const { member, keeper } = await startTetralog(way, run.folder, run.connectionString, cleanup)
   const memory = () => parseAnonymousMemory(readFileSync(`/proc/${keeper.pid}/status`, 'utf8'))
   const opened = memory()
@@ -113,7 +112,7 @@ async function lateness({ events }: Run, sides: readonly Side[], measure: Measur
 }
 
 async function besideGraphile(run: Run, measure: Measure): Promise<void> {
-  await using cleanup = new Cleanup()
+  await using cleanup = new AsyncDisposableStack()
   const { events, folder, connectionString } = run
   const ours: Side[] = []
   for (const way of run.ways) ours.push(await startTetralog(way, folder, connectionString, cleanup))
@@ -160,7 +159,7 @@ await runProgram({
   events: 'timers in the largest store; other sizes follow it',
   usual,
   async work(settings, measure) {
-    await using cleanup = new Cleanup()
+    await using cleanup = new AsyncDisposableStack()
     if (!hasPostgres) console.log('Nodes and graphile-worker are left out. They need PostgreSQL.')
     else if (settings.events > usual.smoke) requireOneDisk(settings.folder)
     const postgres = hasPostgres ? await startTunedPostgres([], cleanup) : undefined

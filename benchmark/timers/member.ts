@@ -39,10 +39,7 @@ async function expectWaiting(count: number): Promise<void> {
 /** Records how late each job is handled. `all` resolves after the last one. */
 function recorder(count: number) {
   const lateMs = new Map<number, number>()
-  let finish = () => {}
-  const all = new Promise<void>((resolve) => {
-    finish = resolve
-  })
+  const { promise: all, resolve: finish } = Promise.withResolvers<void>()
   const handler = ({ n, at }: Job): void => {
     const late = Date.now() - at
     // An error in a handler would only be retried.

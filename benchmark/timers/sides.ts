@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto'
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Cleanup } from '../commands/cleanup.js'
 import { Member, Server } from '../link/processes.js'
 import type { Kind } from '../measurement.js'
 import type { Orders } from './member.js'
@@ -16,14 +15,15 @@ export interface Side {
   readonly member: Member<Orders>
 }
 
-const newMember = (cleanup: Cleanup) => cleanup.use(new Member<Orders>('timers/member.js'))
+const newMember = (cleanup: AsyncDisposableStack) =>
+  cleanup.use(new Member<Orders>('timers/member.js'))
 
 /** `keeper` is the process that has the timers. Only nodes need the address of PostgreSQL. */
 export async function startTetralog(
   way: Way,
   folder: string,
   connectionString: string,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side & { readonly keeper: Member<Orders> | Server }> {
   const newPath = () => mkdtempSync(join(folder, 'store-'))
   const member = newMember(cleanup)
@@ -49,7 +49,7 @@ export async function startGraphile(
   name: string,
   connectionString: string,
   setup: GraphileSetup,
-  cleanup: Cleanup,
+  cleanup: AsyncDisposableStack,
 ): Promise<Side> {
   const member = newMember(cleanup)
   await member.order('graphile', connectionString, setup)

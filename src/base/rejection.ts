@@ -24,10 +24,7 @@ export function rejectTraced(
   error: unknown,
   done?: () => void,
 ): void {
-  let begin: (() => void) | undefined
-  const begun = new Promise<void>((go) => {
-    begin = go
-  })
+  const { promise: begun, resolve: begin } = Promise.withResolvers<void>()
   const failing = begun.then(function fail(): never {
     withCallerStack(error, fail)
     // This must come after the capture, because V8 follows a promise only if it has exactly one reaction.
@@ -36,5 +33,5 @@ export function rejectTraced(
   })
   // The caller's promise must adopt `failing` before that rejects, or V8 cannot find the caller.
   resolve(failing)
-  begin?.()
+  begin()
 }

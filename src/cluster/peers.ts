@@ -54,9 +54,7 @@ export class Peers {
   }
 
   connect(url: string): Promise<RpcClient> {
-    const client = this.#clients.get(url) ?? this.#dial(url)
-    this.#clients.set(url, client)
-    return client
+    return this.#clients.getOrInsertComputed(url, () => this.#dial(url))
   }
 
   async #dial(url: string): Promise<RpcClient> {

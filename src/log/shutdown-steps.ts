@@ -42,8 +42,7 @@ export class ShutdownSteps {
 
   /** Registers a function to run when the store closes. Returns a function that unregisters it. */
   add(stage: Stage, close: () => Promise<void>): () => void {
-    const steps = this.#byStage.get(stage) ?? new Set()
-    this.#byStage.set(stage, steps)
+    const steps = this.#byStage.getOrInsertComputed(stage, () => new Set())
     steps.add(close)
     return () => {
       steps.delete(close)

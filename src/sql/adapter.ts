@@ -44,8 +44,7 @@ const CANNOT_WAIT = 'cannot return a promise'
 const sharings = new WeakMap<object, Sharing>()
 
 export function adapterDriver<Sql>(adapter: SqlAdapter<Sql>): SqlDriver<Sql> {
-  const sharing = sharings.get(adapter) ?? new Sharing()
-  sharings.set(adapter, sharing)
+  const sharing = sharings.getOrInsertComputed(adapter, () => new Sharing())
   /** The connections whose steps are still running, although the adapter has ended their transaction. */
   const abandoned = new Set<Sql>()
   const refusal = (): Error => invalidArgument('database.transaction', NO_TRANSACTION)

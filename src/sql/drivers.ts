@@ -114,9 +114,7 @@ function postgresDriver(pool: PostgresPool): SqlDriver<PostgresClient> {
 const turns = new WeakMap<SqliteDatabase, Mutex>()
 
 function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
-  const mutex = turns.get(database) ?? new Mutex()
-  turns.set(database, mutex)
-  /** Undefined in early versions of `node:sqlite`, which do not report this. */
+  const mutex = turns.getOrInsertComputed(database, () => new Mutex())
   const hasTransaction = (): boolean | undefined => database.inTransaction ?? database.isTransaction
   const prepare = (text: string) => {
     const statement = database.prepare(text)

@@ -145,8 +145,6 @@ export class Interceptor<Sql> implements Gate {
   /** Refuses all further statements. Returns a promise if some are still running. */
   close(hasFailed: boolean): Promise<unknown> | undefined {
     if (this.#scope === undefined) return undefined
-    // Before Node.js 24, an enabled storage slows down every promise.
-    if (this.#scope.hasContext) this.#context.disable()
     this.#scope.hasFailed = hasFailed
     this.#scope = undefined
     this.#hasFailed = hasFailed

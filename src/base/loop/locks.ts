@@ -13,10 +13,7 @@ export class Locks {
 
   async run<T>(name: string, work: () => Promise<T>): Promise<T> {
     const before = this.#ends.get(name)
-    let unlock!: () => void
-    const end = new Promise<void>((resolve) => {
-      unlock = resolve
-    })
+    const { promise: end, resolve: unlock } = Promise.withResolvers<void>()
     this.#ends.set(name, end)
     try {
       await before

@@ -48,10 +48,7 @@ export class FileCalls {
   }
 
   async #slot(signal: AbortSignal | undefined): Promise<void> {
-    let admit = (): void => {}
-    const admitted = new Promise<void>((resolve) => {
-      admit = resolve
-    })
+    const { promise: admitted, resolve: admit } = Promise.withResolvers<void>()
     this.#waiting.add(admit)
     try {
       await unlessAborted(admitted, signal)

@@ -46,7 +46,7 @@ export class ImportFindings {
   readonly #names = new Map<Kind, Set<string>>()
 
   add(kind: Kind, name: string): void {
-    this.#names.set(kind, (this.#names.get(kind) ?? new Set<string>()).add(name))
+    this.#names.getOrInsertComputed(kind, () => new Set()).add(name)
   }
 
   /** Looks for unsupported settings in an event of the source's $all. A later event may revoke an earlier setting. */

@@ -66,8 +66,7 @@ function otherSpellings(
   const spellings = new Map<string, Set<string>>()
   for (const fact of conversions.renamedFacts)
     for (const other of paths.flatMap((path) => spellingsOf(path, fact, conversions)))
-      if (!paths.includes(other))
-        spellings.set(other, (spellings.get(other) ?? new Set<string>()).add(fact))
+      if (!paths.includes(other)) spellings.getOrInsertComputed(other, () => new Set()).add(fact)
   return spellings
 }
 

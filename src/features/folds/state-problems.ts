@@ -23,11 +23,9 @@ export function listWhile(
   isCurrent: () => Promise<boolean>,
 ): void {
   if (session.closed) return
-  const all = watches.get(session) ?? new Map<string, Watch>()
-  watches.set(session, all)
+  const all = watches.getOrInsertComputed(session, () => new Map())
   const id = `${problem.code} ${problem.name}`
-  const watch = all.get(id) ?? startWatch(session, () => all.delete(id))
-  all.set(id, watch)
+  const watch = all.getOrInsertComputed(id, () => startWatch(session, () => all.delete(id)))
   if (watch.states.size < MAX_STATES || watch.states.has(key)) watch.states.set(key, isCurrent)
   session.health.conditions.raise(watch, problem)
 }

@@ -1,5 +1,5 @@
-// Compresses and decompresses streams with zstd. The addon does the work, on the thread pool, because Node.js has no zstd
-// before version 22.15.
+// Compresses and decompresses streams with zstd. The addon, which has zstd for segments anyway, does the work on the thread
+// pool.
 
 import { fromNative } from '../../base/errors.js'
 import { NativeZstd } from '../../native/binding.js'

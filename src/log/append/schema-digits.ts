@@ -17,7 +17,7 @@ function movableNumbers(value: unknown, output: unknown, found = new Map<number,
   if (value instanceof JsonText) {
     const rounded = Number(value.rawJSON)
     if (output !== rounded || isAmbiguous(rounded))
-      found.set(rounded, (found.get(rounded) ?? new Set<string>()).add(value.rawJSON))
+      found.getOrInsertComputed(rounded, () => new Set()).add(value.rawJSON)
   } else if (isContainer(value)) {
     for (const [key, member] of Object.entries(value))
       movableNumbers(member, isContainer(output) ? Reflect.get(output, key) : undefined, found)

@@ -22,8 +22,8 @@ import {
 } from './discovery-file.js'
 
 /**
- * The maximum length of a socket address on Linux. Abstract addresses are padded to it, because Node.js versions pad
- * shorter ones differently.
+ * The maximum length of a socket address on Linux. Abstract addresses are padded to it, because runtimes and their
+ * versions pad shorter ones differently.
  */
 const ADDRESS_BYTES = 108
 /**

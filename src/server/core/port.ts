@@ -16,7 +16,6 @@ import { invalidArgument } from '../../base/errors.js'
 import type { AcceptGate } from '../../base/loop/accept-gate.js'
 import { clearTimeout, setTimeout } from '../../base/platform.js'
 import { ServerConnection } from './connection.js'
-import { RESET_OPTIONS, resetWatcher } from './http2-resets.js'
 import type { Limits } from './limits.js'
 import { watchOpenFiles } from './open-files.js'
 import { HttpError, refuseSocket } from './problem.js'
@@ -93,7 +92,7 @@ export class Port {
       // The server has its own timeouts, which are based on progress.
       requestTimeout: 0,
       headersTimeout: 0,
-      // Newer versions of Node.js parse the body of an upgrade themselves, so it could not be read again below.
+      // Node.js parses the body of an upgrade itself, so it could not be read again below.
       shouldUpgradeCallback: isWebSocket,
     }
     this.#http1 = createHttp1(http1Options)
@@ -127,17 +126,18 @@ export class Port {
       },
       // In MB. Data that is queued for slow readers counts towards this, so the default of 10 would block new streams.
       maxSessionMemory: 1024,
-      ...RESET_OPTIONS,
+      // By default, a client that cancels more than 1,000 calls in a burst loses its connection. The server needs no such
+      // protection, because a cancelled call counts against its limits until its work is done.
+      streamResetBurst: 1_000_000,
+      streamResetRate: 1_000_000,
     })
     this.#http2.on('session', (session: ServerHttp2Session) => {
       const connection = this.#connections.get(addressesOf(session.socket))
       if (connection === undefined) return session.destroy()
       connection.http2 = session
       session.setLocalWindowSize(limits.connectionWindowBytes)
-      const watchResets = resetWatcher(() => connection.leave())
       session.on('stream', (stream, headers, _: number, rawHeaders: string[] = []) => {
         stream.on('error', ignore)
-        watchResets?.(stream)
         responder.stream(connection, stream, headers, rawHeaders)
       })
     })

@@ -20,7 +20,7 @@ const SKIPPED_APPENDS = 1000
 const skipped = perProcess(() => new WeakMap<object, Map<string, number>>())
 
 function skipNext(fold: object, { fact }: { readonly fact: string }): void {
-  skipped.set(fold, (skipped.get(fold) ?? new Map()).set(fact, SKIPPED_APPENDS))
+  skipped.getOrInsertComputed(fold, () => new Map()).set(fact, SKIPPED_APPENDS)
 }
 
 function isSkipped(fold: object, events: readonly PendingEvent[]): boolean {

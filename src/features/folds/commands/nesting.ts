@@ -1,41 +1,40 @@
 // Detects an `execute()` that is called from the `decide` of another one on the same input. The inner command would
 // append, the outer one would then conflict and decide again, and so on until it ran out of attempts.
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { invalidArgument } from '../../../base/errors.js'
 import { isThenable } from '../../../base/thenable.js'
 import type { DecisionLocks } from '../../../log/decision-locks.js'
 
-/** A call of `decide` that is in progress. */
+/** A repeated call of `decide`, after the state turned out to be outdated. */
 export interface PendingDecision {
   readonly decisionLocks: DecisionLocks
   readonly key: string
   /** The decision whose `decide` started this command. */
   readonly within: PendingDecision | undefined
-  /** Whether this is a retry after the state turned out to be outdated. */
-  readonly isRetry: boolean
   isDone: boolean
 }
 
-/** Set only during the synchronous part of `decide`, so any code that sees it was called from that decision. */
-let current: PendingDecision | undefined
+/** Only retries are tracked, so a command without a conflict pays nothing. */
+const current = new AsyncLocalStorage<PendingDecision>()
 
+/** Returns the innermost pending retry from which the running code was called. */
 export function currentDecision(): PendingDecision | undefined {
-  return current
+  let one = current.getStore()
+  while (one?.isDone) one = one.within
+  return one
 }
 
 /** Calls `decide` with `one` as the current decision, and marks it as done when `decide` has settled. */
 export function decideAs<T>(one: PendingDecision, decide: () => T | Promise<T>): T | Promise<T> {
-  const before = current
   let isPending = false
   try {
-    current = one
-    const decision = decide()
+    const decision = current.run(one, decide)
     if (!isThenable(decision)) return decision
     isPending = true
     return Promise.resolve(decision).finally(() => {
       one.isDone = true
     })
   } finally {
-    current = before
     one.isDone = !isPending
   }
 }
@@ -50,8 +49,7 @@ export function refuseNested(
   key: string,
 ): void {
   for (let one = within; one !== undefined; one = one.within) {
-    if (one.isDone || !one.isRetry || one.decisionLocks !== decisionLocks || one.key !== key)
-      continue
+    if (one.isDone || one.decisionLocks !== decisionLocks || one.key !== key) continue
     throw invalidArgument(
       'execute()',
       'was called within `decide` of another execute() on the same events, which then has to decide again each time: return all events from one `decide`, or call one after the other',

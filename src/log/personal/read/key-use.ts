@@ -58,21 +58,6 @@ export interface LiveKeys {
 }
 
 const current = new AsyncLocalStorage<HandlerAttempt>()
-let running = 0
-let isDisabling = false
-
-/**
- * Before Node.js 24, an enabled `AsyncLocalStorage` slows down every promise. Disabling it is delayed by a microtask,
- * so that it stays enabled between consecutive attempts.
- */
-function disableIfIdle(): void {
-  if (running > 0 || isDisabling) return
-  isDisabling = true
-  void Promise.resolve().then(() => {
-    isDisabling = false
-    if (running === 0) current.disable()
-  })
-}
 
 /** One attempt of a handler in a store with encryption. The code that creates it must call `end()`. */
 export class HandlerAttempt {
@@ -89,7 +74,6 @@ export class HandlerAttempt {
     this.keys = keys
     this.erasedUpTo = keys.erasedUpTo
     this.#use = given
-    running++
   }
 
   get use(): KeyUse {
@@ -119,8 +103,6 @@ export class HandlerAttempt {
     this.#use = this.use
     this.#states = undefined
     this.#hasEnded = true
-    running--
-    disableIfIdle()
   }
 }
 
@@ -128,12 +110,12 @@ export class HandlerAttempt {
 export function noteUse(use: KeyUse): void {
   if (use === undefined) return
   allUses.add(use)
-  if (running > 0) current.getStore()?.add(use)
+  current.getStore()?.add(use)
 }
 
 export const noteKeys = (keys: Iterable<DataKey> | undefined): void => noteUse(useOfAll(keys))
 
 export function noteLiveKeys(state: LiveKeys): void {
   noteKeys(state.keys)
-  if (running > 0) current.getStore()?.watch(state)
+  current.getStore()?.watch(state)
 }
