@@ -331,6 +331,8 @@ test('commands read and purge a cold store, and info and the metrics show what i
 
 describe('the bucket of format 1 with cold segments', () => {
   const points = JSON.parse(readFileSync('__test__/fixtures/cold-1/points.json', 'utf8'))
+  // The fixture's last restore point is older than the time for which points are kept.
+  allowWarnings('CLOCK_OFF')
 
   test('starts a new machine', async () => {
     const folder = temporaryFolder()

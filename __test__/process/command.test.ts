@@ -11,6 +11,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough, Writable } from 'node:stream'
+import { text as textOf } from 'node:stream/consumers'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { run } from '../../src/cli/run.js'
 import { type StandardStreams, Terminal } from '../../src/cli/terminal.js'
@@ -109,7 +110,7 @@ test.each([[['read']], [['info']], [['export']], [['read', '--help']]])(
     const stderr = new PassThrough()
     const streams = { stdin: process.stdin, stdout, stderr } as unknown as StandardStreams
     expect(await run([name, data, ...args], streams, new AbortController())).toBe(1)
-    expect(String(stderr.read())).toMatch(/^tetralog: .*ENOSPC: no space left on device.*\n$/)
+    expect(await textOf(stderr.end())).toMatch(/^tetralog: .*ENOSPC: no space left on device.*\n$/)
   },
 )
 
@@ -223,7 +224,7 @@ test('import says that it waits for what a person types', async () => {
   const stdin = Object.assign(new PassThrough().end(), { isTTY: true })
   const streams = { stdin, stdout, stderr } as unknown as StandardStreams
   expect(await run(['import', data], streams, new AbortController())).toBe(0)
-  expect(String(stderr.read())).toMatch(
+  expect(await textOf(stderr.end())).toMatch(
     /^Reading events from the standard input.*\n0 events are new\n$/,
   )
 })
