@@ -35,7 +35,7 @@ export async function createEvents(
   cleanup: AsyncDisposableStack,
 ) {
   await server.query(schema)
-  cleanup.defer(() => server.query('DROP TABLE events'))
+  cleanup.defer(async () => void (await server.query('DROP TABLE events')))
 }
 
 /** Leaves nothing for the background to do after a bulk insert. */
