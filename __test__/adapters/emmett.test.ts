@@ -17,6 +17,7 @@ import { emmettStore, type ProcessOptions, type Stored } from '../../src/emmett/
 import { refusedArgument, rejectedArgument } from '../helpers/refusals.js'
 import { holdsOf } from '../helpers/retention.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { hasTemporal } from '../helpers/temporal.js'
 import { allowWarnings } from '../helpers/warnings.js'
 
 allowWarnings('TETRALOG_HANDLER_FAILED')
@@ -366,9 +367,17 @@ test('a value that JSON would lose is refused, but not one that Emmett stores as
   const append = (value: unknown) => events.appendToStream('s', [{ type: 'Set', data: { value } }])
   for (const value of [new Map(), new Set([1]), Number.NaN, new Date(Number.NaN), new Error('x')])
     await rejectedArgument(() => append([value]), 'events[0].data.value[0]')
-  await append([5n, new Date(0), Buffer.of(1), Temporal.PlainDate.from('2030-01-02')])
-  const value = ['5', '1970-01-01T00:00:00.000Z', { type: 'Buffer', data: [1] }, '2030-01-02']
+  await append([5n, new Date(0), Buffer.of(1)])
+  const value = ['5', '1970-01-01T00:00:00.000Z', { type: 'Buffer', data: [1] }]
   expect((await events.readStream('s')).events).toMatchObject([{ data: { value } }])
+})
+
+test.runIf(hasTemporal)('a Temporal value is stored as text', async () => {
+  const events = emmettStore(await memoryStore())
+  await events.appendToStream('s', [
+    { type: 'Set', data: { on: new Temporal.PlainDate(2030, 1, 2) } },
+  ])
+  expect((await events.readStream('s')).events).toMatchObject([{ data: { on: '2030-01-02' } }])
 })
 
 const summing = (seen: number[]) =>

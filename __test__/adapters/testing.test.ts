@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { type Delivery, RetryLater, type Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { keys, personal, registered } from '../helpers/encryption.js'
+import { hasTemporal } from '../helpers/temporal.js'
 
 const placed = { entity: 'order:1', fact: 'placed', payload: { total: 30 } }
 const paid = { entity: 'order:1', fact: 'paid' }
@@ -32,7 +33,7 @@ test('true expectations pass', async () => {
     .rejects({ code: 'ERR_INVALID_ARGUMENT' })
 })
 
-test('Temporal values in a state are compared by their content', async () => {
+test.runIf(hasTemporal)('Temporal values in a state are compared by their content', async () => {
   const on = (day: number) => ({ days: [new Temporal.PlainDate(2030, 1, day)] })
   const due = { initial: () => on(1), apply: () => on(2) }
   await given(placed).folds(due, 'order:1', on(2))

@@ -5,6 +5,7 @@ import { type Client, connect } from '../../src/client/index.js'
 import { encryptingStore, thrownBy } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, facts, memoryStore, positions, versions } from '../helpers/stores.js'
+import { hasTemporal } from '../helpers/temporal.js'
 import { uncheckedJson } from '../helpers/unreadable.js'
 import { eventually, served } from '../server/servers.js'
 
@@ -146,10 +147,14 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     [{ payload: Promise.resolve(1) }, 'events[0].payload'],
     [{ metadata: { at: new Date(Number.NaN) } }, 'events[0].metadata.at'],
     [{ payload: { at: new Date(0) } }, 'events[0].payload.at'],
-    [{ payload: { on: Temporal.PlainDate.from('2030-01-01') } }, 'events[0].payload.on'],
-    [{ metadata: { at: new Temporal.Instant(0n) } }, 'events[0].metadata.at'],
-    [{ payload: new Temporal.Instant(0n) }, 'events[0].payload'],
-    [{ clock: new Temporal.Instant(0n) }, 'events[0].clock'],
+    ...(hasTemporal
+      ? ([
+          [{ payload: { on: Temporal.PlainDate.from('2030-01-01') } }, 'events[0].payload.on'],
+          [{ metadata: { at: new Temporal.Instant(0n) } }, 'events[0].metadata.at'],
+          [{ payload: new Temporal.Instant(0n) }, 'events[0].payload'],
+          [{ clock: new Temporal.Instant(0n) }, 'events[0].clock'],
+        ] satisfies [object, string][])
+      : []),
     [{ payload: [Object.create({ cents: 1 })] }, 'events[0].payload[0]'],
     [{ payload: Buffer.of(255), contentType: 'text/plain' }, 'events[0].payload'],
     [{ clock: 5 }, 'events[0].clock'],

@@ -7,6 +7,7 @@ import { copyState, type Fold, type Store } from '../../index.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
 import { eventsOf, memoryStore } from '../helpers/stores.js'
+import { hasTemporal } from '../helpers/temporal.js'
 
 let store: Store
 beforeEach(async () => {
@@ -127,7 +128,7 @@ test('set operations know an item by its view, and return a set that the caller 
   expect([members.union(members).add(eve).size, members.size]).toEqual([3, 2])
 })
 
-test('a Temporal value in a state is handed out as it is', async () => {
+test.runIf(hasTemporal)('a Temporal value in a state is handed out as it is', async () => {
   const at = Temporal.Now.instant()
   const view = await viewOf(() => ({ at }))
   expect(view.at).toBe(at)

@@ -9,6 +9,7 @@ import { Packer } from '../../src/log/codec/packer.js'
 import { anyCharacter } from '../helpers/characters.js'
 import { refusedArgument } from '../helpers/refusals.js'
 import { cases } from '../helpers/seeded.js'
+import { hasTemporal } from '../helpers/temporal.js'
 
 function write(value: unknown): string {
   const packer = new Packer()
@@ -73,7 +74,6 @@ const stored: readonly [string, () => unknown][] = [
   ['a typed array with a toJSON', () => withToJson(Uint8Array.of(1), 'AQ==')],
   ['an Error with a toJSON', () => withToJson(new Error('x'), { message: 'x' })],
   ['a RegExp with a toJSON', () => withToJson(/x/, 'x')],
-  ['an instant with a toJSON', () => withToJson(new Temporal.Instant(5n), 5)],
   ['a Date with a toJSON', () => withToJson(new Date(5), 5)],
   ['a getter', () => Object.defineProperty({ a: 1 }, 'b', { get: () => 2, enumerable: true })],
   ['a class with private members and a toJSON', () => withToJson(new Secret(), 5)],
@@ -118,10 +118,6 @@ const refused: readonly [string, () => unknown, RegExp][] = [
   ['a function', () => () => {}, /function/],
   ['a Date', () => new Date(5), /is a Date.*toISOString\(\)/],
   ['a Date of another realm', () => foreign('new Date(5)'), /is a Date/],
-  ['an instant', () => Temporal.Now.instant(), /is a Temporal value.*toString\(\)/],
-  ['a duration', () => Temporal.Duration.from('PT1S'), /is a Temporal value/],
-  ['a day of another realm', () => foreign('Temporal.Now.plainDateISO()'), /is a Temporal value/],
-  ['a toJSON that gives an instant', () => withToJson({}, Temporal.Now.instant()), /is a Temporal/],
   ['a subclass of Date', () => new (class extends Date {})(5), /is a Date/],
   ['a toJSON that gives a Date', () => withToJson({}, new Date(5)), /is a Date/],
   ['a getter of a class', () => new Secret(), /instance of Secret.*'cents'.*toJSON\(\)/],
@@ -227,6 +223,20 @@ describe('is stored as JSON.stringify gives it:', () => {
 })
 
 describe('is refused with the reason:', () => {
+  test.runIf(hasTemporal)('a Temporal value, unless the program gave it a toJSON', () => {
+    const values = [
+      Temporal.Now.instant(),
+      Temporal.Duration.from('PT1S'),
+      foreign('Temporal.Now.plainDateISO()'),
+      withToJson({}, Temporal.Now.instant()),
+    ]
+    for (const value of values) {
+      const { message } = refusedArgument(() => write([value]), 'events[0].payload[0]')
+      expect(message).toMatch(/is a Temporal value.*toString\(\)/)
+    }
+    expect(write(withToJson(new Temporal.Instant(5n), 5))).toBe('5')
+  })
+
   test.each(refused)('%s', (_, make, message) => {
     expect(() => write({ a: make() })).toThrow(message)
     expect(() => write({ a: make() })).toThrow(/^events\[0\]\.payload\.a/)
