@@ -1,6 +1,6 @@
 // The entry 'tetralog/client': access to a server from any runtime that has `fetch()`, such as a browser.
 //
-// It has to behave like a `Store` without the addon or Node.js, in a bundle of at most 16,000 bytes gzipped. So it
+// It has to behave like a `Store` without the addon or Node.js, in a bundle of at most 18,000 bytes gzipped. So it
 // leaves validation and most rules to the server. Messages count towards that size, but comments do not.
 // docs/internals/client.md explains the design.
 /// <reference lib="esnext.disposable" preserve="true" />
