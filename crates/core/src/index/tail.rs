@@ -85,7 +85,7 @@ pub(crate) struct NameNumbers {
 }
 
 /// Local numbers. Up to four are stored inline.
-type Locals = SmallVec<[u32; 4]>;
+type Locals = SmallVec<u32, 4>;
 
 /// An entity of a tail.
 #[derive(Debug)]

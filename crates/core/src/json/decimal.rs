@@ -9,7 +9,7 @@ pub(super) struct Decimal {
     /// The power of ten by which the digits are multiplied.
     exponent: i64,
     /// The digits without leading or trailing zeros. Empty for zero.
-    digits: SmallVec<[u8; 24]>,
+    digits: SmallVec<u8, 24>,
     is_negative: bool,
 }
 
@@ -43,7 +43,7 @@ impl Decimal {
     }
 
     /// Returns whether it is negative, its exponent and its digits.
-    pub(super) fn into_parts(self) -> (bool, i64, SmallVec<[u8; 24]>) {
+    pub(super) fn into_parts(self) -> (bool, i64, SmallVec<u8, 24>) {
         (self.is_negative, self.exponent, self.digits)
     }
 }

@@ -206,7 +206,7 @@ impl Members {
     /// Reads the rest of an object, and says whether it matches.
     fn matches_object(&self, scanner: &mut Scanner<'_>) -> Option<bool> {
         let Self(members) = self;
-        let mut matching: SmallVec<[bool; 8]> =
+        let mut matching: SmallVec<bool, 8> =
             members.iter().map(|(_, wanted)| wanted.is_absent()).collect();
         let mut is_first = true;
         while scanner.has_next(b'}', is_first)? {

@@ -79,7 +79,7 @@ impl<'a> Scanner<'a> {
     /// Reads the rest of a value that has begun.
     pub(super) fn finish(&mut self, token: Token<'a>) -> Option<()> {
         // The brackets that close the open values.
-        let mut ends: SmallVec<[u8; 32]> = SmallVec::new();
+        let mut ends: SmallVec<u8, 32> = SmallVec::new();
         let mut next = token;
         loop {
             match next {

@@ -17,7 +17,7 @@ use crate::index::EventKeys;
 const MAX_FOUND: usize = 4096;
 
 /// A short list of follower ids.
-pub(crate) type FollowerIds = SmallVec<[u32; 2]>;
+pub(crate) type FollowerIds = SmallVec<u32, 2>;
 
 /// The followers that are waiting for new events, and the events that matched them.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ pub(crate) struct Guard<'a> {
     pub(crate) token: Option<u64>,
     pub(crate) follows: Option<u64>,
     /// Empty if the state depends on all facts.
-    pub(crate) facts: SmallVec<[&'a str; 4]>,
+    pub(crate) facts: SmallVec<&'a str, 4>,
 }
 
 impl<'a> Guard<'a> {

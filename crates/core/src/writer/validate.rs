@@ -311,7 +311,7 @@ impl Sequencer {
     /// which takes longer than the rest of the append.
     fn conditions_hold_by_heads(&mut self, append: &Append<'_>) -> Result<bool> {
         let end = self.group.base + self.group.count();
-        let mut named = SmallVec::<[(&str, u64); FEW_ENTITIES]>::new();
+        let mut named = SmallVec::<(&str, u64), FEW_ENTITIES>::new();
         for condition in &append.unless {
             let from = condition.after.map_or(0, |after| after + 1);
             if from > end || condition.filters.is_empty() {

@@ -78,7 +78,7 @@ impl IndexDefinition {
 
     /// The hashes to look up in order to find every event that matches a filter. `None` if this index cannot
     /// serve the filter.
-    pub(super) fn wanted_by(&self, filter: &Filter) -> Option<SmallVec<[u32; 4]>> {
+    pub(super) fn wanted_by(&self, filter: &Filter) -> Option<SmallVec<u32, 4>> {
         let is_indexed = |fact: &Pattern| fact.is_exact() && self.has_fact(fact.prefix());
         if !self.facts.is_empty() && !filter.fact.as_ref()?.iter().all(is_indexed) {
             return None;

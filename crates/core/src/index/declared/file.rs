@@ -142,7 +142,7 @@ impl ValueFile {
         }
         // Errors are ignored here, because the lookup itself will report them.
         let starts = open().filter_map(|rows| Some((rows, rows.bucket(hash).ok()?.start)));
-        for (rows, start) in starts.collect::<SmallVec<[_; 16]>>() {
+        for (rows, start) in starts.collect::<SmallVec<_, 16>>() {
             rows.blocks.prefetch(start * ROW..(start + BUCKET_ROWS + 1) * ROW, None);
         }
     }

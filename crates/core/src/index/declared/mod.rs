@@ -36,14 +36,14 @@ pub(super) type ValueFiles = Mutex<HashMap<u64, Arc<ValueFile>>>;
 pub(super) type TailValues = Mutex<HashMap<u64, TailValueIndex>>;
 
 /// The local numbers that a lookup found in a part. There are usually only a few.
-pub(crate) type LocalList = SmallVec<[u32; 8]>;
+pub(crate) type LocalList = SmallVec<u32, 8>;
 
 /// The hashes that a filter looks up in one declared index. They are the same for all parts.
 #[derive(Debug)]
 pub(crate) struct Lookup {
     /// The key of the definition.
     key: u64,
-    hashes: SmallVec<[u32; 4]>,
+    hashes: SmallVec<u32, 4>,
 }
 
 impl Lookup {
@@ -55,18 +55,18 @@ impl Lookup {
             Part::File(part) => part.values.try_lock()?.get(&self.key).cloned(),
             Part::Tail(_) => None,
         });
-        ValueFile::prefetch(&open.collect::<SmallVec<[_; 16]>>(), hash);
+        ValueFile::prefetch(&open.collect::<SmallVec<_, 16>>(), hash);
     }
 }
 
-pub(crate) type Lookups = SmallVec<[Lookup; 1]>;
+pub(crate) type Lookups = SmallVec<Lookup, 1>;
 
 /// One declared index of a tail.
 #[derive(Debug, Default)]
 pub(super) struct TailValueIndex {
     /// Number of the tail's events indexed so far.
     count: u32,
-    events: HashMap<u32, SmallVec<[u32; 4]>>,
+    events: HashMap<u32, SmallVec<u32, 4>>,
 }
 
 /// Writes the value files that are missing, in the background.
