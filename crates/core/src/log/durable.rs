@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 
 use super::end::LogPoint;
 use super::shared::Shared;
@@ -19,7 +19,8 @@ pub(crate) struct SyncTracker {
     shared: Arc<Shared>,
     written: Mutex<LogPoint>,
     synced: Mutex<LogPoint>,
-    syncing: Mutex<()>,
+    /// Fair, so that a steady stream of syncs cannot starve another thread.
+    syncing: FairMutex<()>,
 }
 
 impl SyncTracker {
@@ -29,7 +30,7 @@ impl SyncTracker {
             shared,
             written: Mutex::new(start.clone()),
             synced: Mutex::new(start.clone()),
-            syncing: Mutex::default(),
+            syncing: FairMutex::default(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{FairMutex, Mutex, RwLock};
 
 use crate::format::mac::DerivedMacs;
 use crate::index::keys::Owner;
@@ -67,11 +67,11 @@ pub(crate) struct Shared {
     is_fenced: AtomicBool,
     closed: AtomicBool,
     /// Held while a damaged index is rebuilt, so that only one thread does it.
-    pub(crate) rebuilding: Mutex<()>,
+    pub(crate) rebuilding: FairMutex<()>,
     /// The progress of that rebuild.
     pub(crate) rebuild: VisibleProgress,
     /// Held while compaction indexes a rewritten segment and swaps it in.
-    pub(crate) exchanging: Mutex<()>,
+    pub(crate) exchanging: FairMutex<()>,
     pub(crate) offloading: Mutex<Option<Offloading>>,
     /// Whether segments may be cold, or may become so.
     pub(crate) has_cold: AtomicBool,
@@ -109,9 +109,9 @@ impl Shared {
             fence: Mutex::default(),
             is_fenced: AtomicBool::new(false),
             closed: AtomicBool::new(false),
-            rebuilding: Mutex::default(),
+            rebuilding: FairMutex::default(),
             rebuild: VisibleProgress::default(),
-            exchanging: Mutex::default(),
+            exchanging: FairMutex::default(),
             offloading: Mutex::default(),
             has_cold: AtomicBool::new(false),
             catalog: Mutex::default(),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{FairMutex, FairMutexGuard, Mutex};
 
 use crate::change::{Command, Commit, FencingToken, Precondition, ReplicationState};
 use crate::error::{Argument, AtPath, Damage, Error, Result};
@@ -81,7 +81,7 @@ pub(crate) struct RawStore {
     /// Lock of the store, held while it is open for writing. The writer thread holds it too, until
     /// it has stopped.
     lock: Mutex<Option<Arc<Lock>>>,
-    tombstone: Mutex<()>,
+    tombstone: FairMutex<()>,
     deletion_copy: Mutex<DeletionCopy>,
     pub(crate) recovery: Recovery,
     pub(crate) node: ReplicationState,
@@ -387,7 +387,7 @@ impl RawStore {
     }
 
     /// Serialises deletions, so that each counts exactly the events that it hides.
-    pub(crate) fn lock_deletions(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock_deletions(&self) -> FairMutexGuard<'_, ()> {
         self.tombstone.lock()
     }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 
 use super::RawStore;
 use crate::change::ReplicationState;
@@ -254,7 +254,7 @@ impl RawStore {
             threads: Mutex::default(),
             tailer,
             lock: Mutex::new(lock),
-            tombstone: Mutex::default(),
+            tombstone: FairMutex::default(),
             deletion_copy: Mutex::default(),
             recovery,
             node: ReplicationState::default(),

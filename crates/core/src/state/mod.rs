@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 
 use crate::change::{COMPLETE, complete_value};
 use crate::error::{Error, Result};
@@ -90,7 +90,7 @@ type Fallbacks<T> = (T, T);
 pub(crate) struct StateSlot {
     found: Mutex<StateStatus>,
     /// Held while values are written.
-    writing: Mutex<()>,
+    writing: FairMutex<()>,
     /// See [`StateLog::write_count`].
     writes: AtomicU64,
     /// When the index definitions were last loaded. Locked while they load.

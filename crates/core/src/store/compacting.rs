@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{FairMutex, FairMutexGuard, Mutex};
 
 use super::Store;
 use crate::compact::{
@@ -27,7 +27,8 @@ const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The lock that serialises compaction and compression, with their shared state.
 #[derive(Debug, Default)]
 pub(super) struct CompactionLock {
-    turn: Mutex<()>,
+    /// Fair, so that a compaction that waits comes before the next segment to compress.
+    turn: FairMutex<()>,
     /// Whether the store is closing.
     is_ending: AtomicBool,
     /// The serial numbers of segments that stay plain, because they are damaged.
@@ -36,7 +37,7 @@ pub(super) struct CompactionLock {
 
 impl CompactionLock {
     /// Takes the compaction lock. The wait can be cancelled through `watch`.
-    fn turn(&self, watch: &WorkCounter<'_>) -> Result<MutexGuard<'_, ()>> {
+    fn turn(&self, watch: &WorkCounter<'_>) -> Result<FairMutexGuard<'_, ()>> {
         loop {
             let turn = self.turn.try_lock_for(CANCEL_CHECK_INTERVAL);
             watch.report()?;
@@ -183,8 +184,8 @@ impl Store {
     /// Reads and appends go on meanwhile. A damaged segment fails the call once, and later calls leave it out.
     pub fn compress_next(&self, after_bytes: u64, progress: &dyn Progress) -> Result<bool> {
         self.raw.check_writable()?;
-        let Some(turn) = self.compacting.turn.try_lock() else { return Ok(false) };
-        let compressed = self.throttled(progress, |watch| {
+        let Some(_turn) = self.compacting.turn.try_lock() else { return Ok(false) };
+        self.throttled(progress, |watch| {
             while let Some(segment) = self.next_to_compress(after_bytes) {
                 watch.report()?;
                 segment.recheck_form(SegmentForm::Compressed);
@@ -200,10 +201,7 @@ impl Store {
                 return compressed.map(|()| true);
             }
             Ok(false)
-        });
-        // A compaction that waits comes before the next segment.
-        MutexGuard::unlock_fair(turn);
-        compressed
+        })
     }
 
     /// Runs throttled work that replaces segment files. Closing the store cancels it.

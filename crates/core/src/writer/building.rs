@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use parking_lot::RwLockWriteGuard;
+
 use super::group::{Content, Savepoint};
 use super::sequencer::Sequencer;
 use crate::chain::{Digestible, GENESIS, MetadataKind, content_hash};
@@ -14,6 +16,9 @@ use crate::log::made_at_ms;
 
 /// The number of events to index before unlocking the tail, so that readers are not starved.
 const INDEXED_AT_ONCE: usize = 256;
+/// One in so many of those unlocks hands the tail over to sleeping readers, which wake too slowly to
+/// take it themselves. Handing it over every time would slow the writer down.
+const FAIR_UNLOCK_INTERVAL: usize = 8;
 
 impl Sequencer {
     /// Whether the group fits into one frame and into the rest of the segment.
@@ -106,7 +111,7 @@ impl Sequencer {
         let mut events = group.events(group.indexed).zip(group.base + group.indexed as u64..);
         let listeners = self.shared.listeners.all();
         let listeners = if self.trial.is_some() { &[][..] } else { &listeners[..] };
-        let mut more = true;
+        let (mut more, mut unlocks) = (true, 0);
         while more {
             let mut entries = index.adding();
             more = false;
@@ -142,6 +147,10 @@ impl Sequencer {
                 if known.entity.is_none() {
                     heads.set_indexed(planned.slot, tail, numbers.entity);
                 }
+            }
+            unlocks += 1;
+            if unlocks % FAIR_UNLOCK_INTERVAL == 0 {
+                RwLockWriteGuard::unlock_fair(entries);
             }
         }
         drop(events);

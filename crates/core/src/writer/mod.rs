@@ -34,6 +34,7 @@ mod waiter;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -74,6 +75,8 @@ pub(crate) struct Writer {
     maintenance: Arc<MaintenanceThread>,
     durable: Arc<SyncTracker>,
     sequencer: Mutex<Sequencer>,
+    /// The number of threads that wait for the sequencer, other than the writer's own.
+    waiting_callers: AtomicUsize,
     release: Mutex<Release>,
 }
 
@@ -137,6 +140,7 @@ impl Writer {
             maintenance,
             durable,
             sequencer: Mutex::new(sequencer),
+            waiting_callers: AtomicUsize::new(0),
             release,
         })
     }
@@ -214,7 +218,7 @@ impl Writer {
     /// Prepares the log for writing. Call this before changing HEAD.
     pub(crate) fn begin(&self) -> Result<()> {
         let mut release = LazyReleaseLock::new(&self.release);
-        self.sequencer.lock().prepare_log(&mut release)
+        self.ask_for_sequencer(Mutex::lock).prepare_log(&mut release)
     }
 
     /// Seals the active segment, so that compaction can rewrite it.
@@ -224,12 +228,21 @@ impl Writer {
 
     /// Frees most of the active segment's unused end for other files. Returns whether there was any.
     pub(crate) fn give_up_unused(&self) -> bool {
-        self.sequencer.lock().give_up_unused()
+        self.ask_for_sequencer(Mutex::lock).give_up_unused()
     }
 
     /// Whether ordinary appends are refused for lack of space.
     pub(crate) fn lacks_space(&self) -> bool {
-        self.sequencer.lock().appender.lacks_space()
+        self.ask_for_sequencer(Mutex::lock).appender.lacks_space()
+    }
+
+    /// Takes the sequencer with `lock`. While this waits, the writer's threads hand the sequencer
+    /// over after each group, so that a steady stream of appends cannot starve the caller.
+    fn ask_for_sequencer<'a, G>(&'a self, lock: impl FnOnce(&'a Mutex<Sequencer>) -> G) -> G {
+        self.waiting_callers.fetch_add(1, Ordering::Relaxed);
+        let guard = lock(&self.sequencer);
+        self.waiting_callers.fetch_sub(1, Ordering::Relaxed);
+        guard
     }
 
     /// Runs `step` on the caller's thread while holding the sequencer lock.
@@ -237,7 +250,7 @@ impl Writer {
         &self,
         step: impl FnOnce(&mut Sequencer, &mut LazyReleaseLock<'_>) -> Result<T>,
     ) -> Result<T> {
-        let mut sequencer = self.sequencer.lock();
+        let mut sequencer = self.ask_for_sequencer(Mutex::lock);
         let done =
             self.supervise(|| step(&mut sequencer, &mut LazyReleaseLock::new(&self.release)));
         done.unwrap_or_else(|| Err(self.shared.poisoned().unwrap_or(Error::Closed)))
@@ -253,7 +266,7 @@ impl Writer {
 
     /// The extent of the log, and the recorded time of its last frame.
     pub(crate) fn extent(&self) -> (Extent, u64) {
-        let sequencer = self.sequencer.lock();
+        let sequencer = self.ask_for_sequencer(Mutex::lock);
         (sequencer.extent(), sequencer.appender.end.frames().recorded_us)
     }
 
@@ -271,7 +284,7 @@ impl Writer {
     /// Remembers the deduplication tokens of retries that a node rejected or stored.
     pub(crate) fn note_refused(&self, tokens: &[u64]) {
         for token in tokens {
-            self.sequencer.lock().tokens.refused.add(*token);
+            self.ask_for_sequencer(Mutex::lock).tokens.refused.add(*token);
         }
     }
 
@@ -350,7 +363,7 @@ impl Writer {
 
     /// Fails if the store's files were moved, replaced or overwritten.
     pub(crate) fn check_location(&self) -> Result<()> {
-        let mut sequencer = self.sequencer.lock();
+        let mut sequencer = self.ask_for_sequencer(Mutex::lock);
         sequencer.appender.check_location();
         sequencer.appender.location_error().cloned().map_or(Ok(()), Err)
     }
@@ -362,8 +375,8 @@ impl Writer {
         if self.durable.is_stalled(timeout) {
             return Err(Error::WouldWait);
         }
-        let mut sequencer = self.sequencer.try_lock_for(timeout).ok_or(Error::WouldWait)?;
-        sequencer.probe()
+        let sequencer = self.ask_for_sequencer(|mutex| mutex.try_lock_for(timeout));
+        sequencer.ok_or(Error::WouldWait)?.probe()
     }
 
     /// Syncs the log, and stops the maintenance thread even if that fails.
@@ -460,7 +473,11 @@ impl Writer {
             Some(Ok(_)) => {}
         }
         let release = release.get();
-        drop(sequencer);
+        if self.waiting_callers.load(Ordering::Relaxed) > 0 {
+            MutexGuard::unlock_fair(sequencer);
+        } else {
+            drop(sequencer);
+        }
         let released =
             written.and_then(|written| self.supervise(|| release.release(written, delivery)));
         if released.is_none() {

@@ -1,7 +1,8 @@
 //! Group commit: the order of many callers, what shares a sync, and when readers see it.
 
+use std::assert_matches;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -289,6 +290,32 @@ fn callers_that_wait_and_callers_that_do_not_keep_one_order() {
     }
     assert_eq!(all(&store).unwrap().len(), 1000);
     assert!(verify(&store).ok);
+}
+
+#[test]
+fn a_steady_stream_of_appends_does_not_starve_a_health_check() {
+    for durability in [Durability::None, Durability::Sync] {
+        let (store, faults, _) = faulty(StoreOptions { durability, ..StoreOptions::default() });
+        faults.slow_segments.store(true, Ordering::SeqCst);
+        let is_done = AtomicBool::new(false);
+        let probed = std::thread::scope(|scope| {
+            let appending = scope.spawn(|| {
+                while !is_done.load(Ordering::SeqCst) {
+                    append(&store, &[event("a", "f", b"")]).unwrap();
+                }
+            });
+            let probed = (0..20).try_for_each(|_| {
+                let before = store.head().unwrap();
+                while store.head().unwrap() == before && !appending.is_finished() {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                store.probe_writer()
+            });
+            is_done.store(true, Ordering::SeqCst);
+            probed
+        });
+        assert_matches!(probed, Ok(()), "{durability:?}");
+    }
 }
 
 #[test]

@@ -35,6 +35,8 @@ struct Faults {
     never_synced: Mutex<BTreeSet<PathBuf>>,
     /// Segments that were removed.
     removed: Mutex<Vec<PathBuf>>,
+    /// Every write and every sync of a segment takes a few milliseconds.
+    slow_segments: AtomicBool,
     slow_indexes: AtomicBool,
     no_indexes: AtomicBool,
     syncs: AtomicU64,
@@ -68,6 +70,12 @@ impl Watcher for Faults {
         let is_set = |fault: &AtomicBool| fault.load(Ordering::SeqCst);
         let is_segment = path.parent().is_some_and(|folder| folder.ends_with("segments"));
         let is_unfinished = path.extension().is_some_and(|ending| ending == "tmp");
+        if is_segment
+            && is_set(&self.slow_segments)
+            && matches!(operation, Operation::Write(_) | Operation::Sync)
+        {
+            std::thread::sleep(Duration::from_millis(5));
+        }
         match operation {
             Operation::Open(_) if is_unfinished && !is_segment => {
                 if is_set(&self.slow_indexes) {
