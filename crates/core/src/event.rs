@@ -150,6 +150,8 @@ fn check_no_star(value: &str, argument: impl Fn() -> Argument) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -174,10 +176,10 @@ mod tests {
         for mut event in too_far {
             let error = event.check(3, 10).unwrap_err();
             assert_eq!(error.code(), "ERR_LIMIT_EXCEEDED", "{error}");
-            assert!(matches!(
+            assert_matches!(
                 error,
                 Error::LimitExceeded { argument: Argument::Event { index: 3, .. }, .. }
-            ));
+            );
         }
         for bad in ["", "a\0b", "a*"] {
             let error = NewEvent { entity: bad, ..ok.clone() }.check(0, 10).unwrap_err();

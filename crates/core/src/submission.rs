@@ -438,8 +438,8 @@ fn read_event<'a>(reader: &mut Reader<'a>, index: usize) -> Result<Option<NewEve
             entity: read_text(reader, length(event::ENTITY_LENGTH))?,
             fact: read_text(reader, length(event::FACT_LENGTH))?,
             scope: read_text(reader, length(event::SCOPE_LENGTH))?,
-            clock: Some(reader.take(length(event::CLOCK_LENGTH))?)
-                .filter(|_| flags & event_flag::CLOCK_GIVEN != 0),
+            clock: (flags & event_flag::CLOCK_GIVEN != 0)
+                .then_some(reader.take(length(event::CLOCK_LENGTH))?),
             id: id.filter(|_| flags & event_flag::ID_GIVEN != 0),
             content_type: match read_text(reader, length(event::CONTENT_TYPE_LENGTH))? {
                 "" => numbered_type?,

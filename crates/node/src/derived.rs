@@ -8,7 +8,7 @@ use crate::store::Out;
 #[napi(catch_unwind)]
 pub fn derive_ids(idempotency_key: &[u8], out: Out<'_>) {
     let ids = tetralog_core::derive_ids(idempotency_key, u32::MAX);
-    for (place, id) in out.chunks_exact_mut(16).zip(ids) {
-        place.copy_from_slice(&id);
+    for (place, id) in out.as_chunks_mut::<16>().0.iter_mut().zip(ids) {
+        *place = id;
     }
 }

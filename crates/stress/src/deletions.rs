@@ -271,7 +271,7 @@ fn compact(
     let mut segments = Vec::new();
     for (path, inode) in image.files() {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let bytes = image.content(inode).map(Content::bytes).unwrap_or_default();
+        let bytes = image.content(inode).map_or_default(Content::bytes);
         let is_outdated = |at: usize| !bytes[at..].starts_with(&value);
         if memmem::find(&bytes, SECRET).is_some()
             || memmem::find_iter(&bytes, VALUE).any(is_outdated)

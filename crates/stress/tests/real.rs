@@ -61,8 +61,7 @@ fn claims() -> Result<Totals> {
     let mut totals = Totals::default();
     for (claim, arguments) in chosen {
         let Output { status, stdout, stderr } = run_program(arguments)?;
-        let output =
-            [stdout, stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+        let output = [stdout, stderr].map(String::from_utf8_lossy_owned).concat();
         let verdict = match status.code() {
             Some(0) => {
                 totals.passed += 1;

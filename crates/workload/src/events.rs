@@ -45,8 +45,8 @@ pub fn payload(entity: usize, number: u64) -> [u8; PAYLOAD_BYTES] {
     let mut bytes = [0; PAYLOAD_BYTES];
     let mut numbers = Numbers(number << 20 | entity as u64);
     let first = numbers.0;
-    for (nth, word) in bytes.chunks_exact_mut(8).enumerate() {
-        word.copy_from_slice(&if nth == 0 { first } else { numbers.next() }.to_le_bytes());
+    for (nth, word) in bytes.as_chunks_mut::<8>().0.iter_mut().enumerate() {
+        *word = if nth == 0 { first } else { numbers.next() }.to_le_bytes();
     }
     bytes
 }
@@ -61,6 +61,6 @@ pub fn entity_of(bytes: &[u8]) -> Option<usize> {
 /// Reads every byte of a payload, as an application would.
 #[inline]
 pub fn look_at(bytes: &[u8]) -> u64 {
-    let words = bytes.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().unwrap()));
+    let words = bytes.as_chunks::<8>().0.iter().map(|word| u64::from_le_bytes(*word));
     words.fold(0, u64::wrapping_add)
 }

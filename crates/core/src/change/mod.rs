@@ -109,7 +109,7 @@ impl<'a> Commit<'a> {
         strings.iter().for_each(|(text, ())| put_bytes(&mut out, text.as_bytes()));
         put_varint(&mut out, self.events.len() as u64);
         out.extend_from_slice(&events);
-        put_bytes(&mut out, &self.tombstone.as_ref().map(Tombstone::encode).unwrap_or_default());
+        put_bytes(&mut out, &self.tombstone.as_ref().map_or_default(Tombstone::encode));
         put_varint(&mut out, self.refused.len() as u64);
         for token in &self.refused {
             put_varint(&mut out, *token);
@@ -136,7 +136,7 @@ impl<'a> Commit<'a> {
 /// Returns the values that an encoded change sets; none if it cannot be decoded.
 #[must_use]
 pub fn values_of_change(bytes: &[u8]) -> Vec<StateValue<'_>> {
-    Change::decode(bytes).map(|change| change.values).unwrap_or_default()
+    Change::decode(bytes).map_or_default(|change| change.values)
 }
 
 /// A decoded change.

@@ -14,10 +14,7 @@ pub(crate) const COMPLETE: &str = "complete";
 /// that number is unchanged, because a node that has lost events would compute different links from
 /// the other nodes.
 pub(crate) fn complete_value(stubs: u64) -> Vec<u8> {
-    Some(stubs)
-        .filter(|stubs| *stubs > 0)
-        .map(|stubs| stubs.to_le_bytes().to_vec())
-        .unwrap_or_default()
+    Some(stubs).filter(|stubs| *stubs > 0).map_or_default(|stubs| stubs.to_le_bytes().to_vec())
 }
 
 /// A node's replication state, apart from its backlog.

@@ -66,7 +66,7 @@ pub(crate) fn at_risk(
             *known = Some(name);
         }
     }
-    for name in subject.map(names_in).unwrap_or_default() {
+    for name in subject.map_or_default(names_in) {
         if let Some((known, _)) = found.get_mut(&view.name_hash(name)) {
             *known = Some(name.to_owned());
         }

@@ -170,7 +170,7 @@ impl<'a> PurgeStubs<'a> {
         let mut found = Vec::new();
         for (hashes, indexes) in [(self.hashes, &self.named), (self.derived_hashes, &self.derived)]
         {
-            let same = hashes.chunks_exact(HASH).enumerate().filter(|(_, own)| *own == hash);
+            let same = rows::<HASH>(hashes).enumerate().filter(|(_, own)| *own == hash);
             found.extend(same.filter_map(|(nth, _)| indexes.rows().flatten().nth(nth)));
         }
         found
@@ -216,10 +216,9 @@ impl<'a> PurgeStubs<'a> {
     pub(crate) fn each(&self, mut each: impl FnMut(PurgeStub)) {
         let (mut ends, mut linked) = (self.ends.cursor(), self.linked.cursor());
         let (mut named, mut derived) = (self.named.cursor(), self.derived.cursor());
-        let (mut links, mut rests) =
-            (self.links.chunks_exact(LINK_REMAINS), self.rests.chunks_exact(REST));
+        let (mut links, mut rests) = (rows::<LINK_REMAINS>(self.links), rows::<REST>(self.rests));
         let (mut hashes, mut derived_hashes) =
-            (self.hashes.chunks_exact(HASH), self.derived_hashes.chunks_exact(HASH));
+            (rows::<HASH>(self.hashes), rows::<HASH>(self.derived_hashes));
         let mut versions = Reader::new(self.versions);
         for index in self.purged.rows().flatten() {
             let mut link = GENESIS;
@@ -238,6 +237,11 @@ impl<'a> PurgeStubs<'a> {
             each(PurgeStub { index, ends_append: ends.contains(index), link, id });
         }
     }
+}
+
+/// All rows of an array.
+fn rows<const LENGTH: usize>(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    array.as_chunks::<LENGTH>().0.iter().map(<[u8; LENGTH]>::as_slice)
 }
 
 /// The n-th row of an array.

@@ -16,7 +16,7 @@ const WORD: usize = 16;
 /// The note of the holder `pid`, or the blank one of a lock that nobody holds.
 pub(super) fn new(file: &fs::File, pid: Option<u32>) -> String {
     // Processes in different containers may have the same id.
-    let (token, reach) = pid.map(|_| (random_word(), reach_of(file))).unwrap_or_default();
+    let (token, reach) = pid.map_or_default(|_| (random_word(), reach_of(file)));
     format!("{}{token:<WORD$}\n{reach:<WORD$}\n", holder_line(pid))
 }
 

@@ -87,7 +87,7 @@ pub enum Kind {
 
 /// The first line of a lock file. Its length is fixed, so that it overwrites the previous holder's.
 fn holder_line(pid: Option<u32>) -> String {
-    format!("{:<20}\n", pid.map(|pid| pid.to_string()).unwrap_or_default())
+    format!("{:<20}\n", pid.map_or_default(|pid| pid.to_string()))
 }
 
 /// The error that a read-only file system returns for every change.

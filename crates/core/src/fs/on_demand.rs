@@ -354,6 +354,7 @@ impl Files {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::AtomicUsize;
     use std::sync::mpsc;
 
@@ -450,7 +451,7 @@ mod tests {
     fn a_thread_that_must_not_wait_opens_nothing() {
         let file = OnDemand::lazy();
         let touched = wait_policy::without_waiting(|| file.get(|| Ok(())).copied());
-        assert!(matches!(touched, Err(Error::WouldWait)));
+        assert_matches!(touched, Err(Error::WouldWait));
         assert!(file.if_open().is_none());
     }
 

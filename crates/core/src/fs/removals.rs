@@ -101,6 +101,6 @@ mod tests {
         let away = fs::read_dir(directory.path().join(FOLDER)).unwrap().next().unwrap().unwrap();
         fs::remove_dir(away.path().join("inner")).unwrap();
         assert_eq!(finish(&store), 0);
-        assert!(store.list().unwrap().is_empty());
+        assert_eq!(store.list().unwrap(), [] as [String; 0]);
     }
 }

@@ -121,6 +121,8 @@ impl Allowance {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -136,7 +138,7 @@ mod tests {
             assert!(must_not_wait());
             spend(1)
         });
-        assert!(matches!(step, Err(Error::WouldWait)));
+        assert_matches!(step, Err(Error::WouldWait));
         assert!(!must_not_wait());
     }
 
@@ -147,7 +149,7 @@ mod tests {
                 check_allowance()?;
             }
         });
-        assert!(matches!(step, Err::<(), _>(Error::WouldWait)));
+        assert_matches!(step, Err::<(), _>(Error::WouldWait));
     }
 
     #[test]
@@ -156,6 +158,6 @@ mod tests {
             while check_allowance().is_ok() {}
             check_allowance()
         });
-        assert!(matches!(step, Err(Error::WouldWait)));
+        assert_matches!(step, Err(Error::WouldWait));
     }
 }

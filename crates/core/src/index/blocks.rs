@@ -439,7 +439,7 @@ impl<'a> BlockWriter<'a> {
         let whole = self.buffer.len() / BLOCK * BLOCK;
         let at = BLOCK + self.written;
         let ready = self.buffer.get(..whole).unwrap_or_default();
-        for (nth, block) in ready.chunks_exact(BLOCK).enumerate() {
+        for (nth, block) in ready.as_chunks::<BLOCK>().0.iter().enumerate() {
             let offset = (at + nth * BLOCK) as u64;
             self.crcs.push(self.checksum.of(offset, block));
             if let Some(Macs { of_body, tags, .. }) = &mut self.macs {

@@ -341,7 +341,7 @@ impl IndexFile {
         }
         let Contents { blocks, sections, .. } = self.contents()?;
         let rows = blocks.get(sections.tombstone_offsets.clone())?;
-        Ok(rows.chunks_exact(TOMBSTONE_ROW).map(|row| u32_at(row, 0)).collect())
+        Ok(rows.as_chunks::<TOMBSTONE_ROW>().0.iter().map(|row| u32_at(row, 0)).collect())
     }
 
     /// Whether derived ids can be looked up under [`super::ANY_ENTITY`].

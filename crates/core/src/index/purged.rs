@@ -56,7 +56,12 @@ impl PurgedRanges {
     /// For each frame with purge stubs, the local number of its first event and the offset of the stubs.
     pub(super) fn blocks(&self, blocks: &Blocks) -> Result<Vec<(u32, u32)>> {
         let rows = blocks.get(self.blocks.clone())?;
-        Ok(rows.chunks_exact(BLOCK_ROW).map(|row| (u32_at(row, 0), u32_at(row, 4))).collect())
+        Ok(rows
+            .as_chunks::<BLOCK_ROW>()
+            .0
+            .iter()
+            .map(|row| (u32_at(row, 0), u32_at(row, 4)))
+            .collect())
     }
 
     /// The entry of [`PurgedRanges::blocks`] for the frame that contains an event.

@@ -185,10 +185,10 @@ impl StoredBitmap<'_> {
             // Using `Locals` here would make counting a third slower, because of its searches and
             // variable width.
             Some(Container::List(list)) => {
-                list.chunks_exact(2).for_each(|value| put_bit(words, u16_at(value, 0)));
+                list.as_chunks::<2>().0.iter().for_each(|value| put_bit(words, u16_at(value, 0)));
             }
             Some(Container::Bits(bits)) => {
-                for (word, bits) in words.iter_mut().zip(bits.chunks_exact(8)) {
+                for (word, bits) in words.iter_mut().zip(bits.as_chunks::<8>().0) {
                     *word |= u64_at(bits, 0);
                 }
             }

@@ -351,7 +351,7 @@ impl Tail {
     /// The versions of an entity's events.
     pub(crate) fn versions(&self, entry: &EntityEntry) -> Versions {
         let entries = self.entries.read();
-        entries.entities.get(entry.slot).map(TailEntity::versions).unwrap_or_default()
+        entries.entities.get(entry.slot).map_or_default(TailEntity::versions)
     }
 
     /// Finds an entity's slot by its name or its placeholder.
@@ -379,15 +379,12 @@ impl Tail {
         let entries = self.entries.read();
         let entity = entries.entities.get(entry.slot);
         let events = events.start as usize..events.end as usize;
-        entity
-            .and_then(|entity| entity.postings.get(events))
-            .map(<[u32]>::to_vec)
-            .unwrap_or_default()
+        entity.and_then(|entity| entity.postings.get(events)).map_or_default(<[u32]>::to_vec)
     }
 
     pub(crate) fn with_id(&self, entity: &str, id: &[u8; 16]) -> Vec<u32> {
         let hash = id_hash(self.segment.header.store_id, entity, id);
-        self.entries.read().ids.get(&hash).map(|locals| locals.to_vec()).unwrap_or_default()
+        self.entries.read().ids.get(&hash).map_or_default(|locals| locals.to_vec())
     }
 
     pub(crate) fn zones(&self, events: Range<u32>) -> Vec<Zone> {

@@ -239,16 +239,16 @@ mod tests {
     #[test]
     fn a_pause_between_events_creates_no_outliers() {
         let clocks: Vec<u64> = (0..256).map(|n| if n < 40 { n } else { 1_000_000 + n }).collect();
-        assert!(summarize(&clocks).1.is_empty());
+        assert_eq!(summarize(&clocks).1, []);
         let mut clocks = clocks;
         clocks.swap(3, 4);
-        assert!(summarize(&clocks).1.is_empty());
+        assert_eq!(summarize(&clocks).1, []);
     }
 
     #[test]
     fn clocks_without_order_stay_together() {
         let clocks: Vec<u64> =
             (0..256).map(|n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect();
-        assert!(summarize(&clocks).1.is_empty());
+        assert_eq!(summarize(&clocks).1, []);
     }
 }

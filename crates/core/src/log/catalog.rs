@@ -309,7 +309,7 @@ impl Catalog {
                 let sealed = SealedSegment::read(&mut reader, store_id)?;
                 let follows = sealed.header.base_position == next_position;
                 next_position = sealed.summary.next_position();
-                Some(sealed).filter(|_| follows)
+                follows.then_some(sealed)
             })
             .collect::<Option<_>>()?;
         let mut runs: Vec<Summary> =

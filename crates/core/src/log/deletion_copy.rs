@@ -248,7 +248,7 @@ pub(crate) fn restore(shared: &Shared) -> Result<()> {
     if has_hidden && !is_complete {
         shared.note_lost_deletions();
     }
-    let mut copied = found.map(|found| found.blocks).unwrap_or_default();
+    let mut copied = found.map_or_default(|found| found.blocks);
     // If an older version of the log was restored, the newer blocks belong to a different history
     // and are dropped.
     while let Some((nth, false)) = borrowing(|| {

@@ -117,7 +117,7 @@ impl<'a> ExpiryRule<'a> {
 
     pub(crate) fn text(&self) -> String {
         let Some(expired_facts) = &self.expired_facts else { return self.name.to_owned() };
-        let snapshot = self.snapshot.map(|name| format!("{SNAPSHOT}{name}")).unwrap_or_default();
+        let snapshot = self.snapshot.map_or_default(|name| format!("{SNAPSHOT}{name}"));
         let kinds = self.kinds.concat();
         format!("{}{MARK}{kinds}{}{MARK}{snapshot}", self.name, expired_facts.text())
     }
@@ -189,7 +189,7 @@ mod tests {
         };
         assert_eq!(ExpiryRule::kinds_of(&[of(&["b:1", "a:"]), of(&["b:"])]), ["a:", "b:"]);
         for other in [of(&["b"]), of(&["ada@b:"]), of(&["é:"]), Filter::default()] {
-            assert!(ExpiryRule::kinds_of(&[of(&["a:"]), other]).is_empty());
+            assert_eq!(ExpiryRule::kinds_of(&[of(&["a:"]), other]), [] as [&str; 0]);
         }
     }
 

@@ -172,15 +172,12 @@ fn merge_files(
     files: &[Arc<IndexFile>],
     pace: Pace<'_>,
 ) -> Result<bool> {
-    let follow = |pair: &[Arc<IndexFile>]| match pair {
-        [one, next] => {
-            one.extent().end == next.extent().start
-                && one.base() + u64::from(one.count()) == next.base()
-        }
-        _ => false,
+    let follow = |[one, next]: &[Arc<IndexFile>; 2]| {
+        one.extent().end == next.extent().start
+            && one.base() + u64::from(one.count()) == next.base()
     };
     let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(false) };
-    if !files.windows(2).all(follow) {
+    if !files.array_windows().all(follow) {
         return Ok(false);
     }
     let segment = first.segment();

@@ -155,7 +155,7 @@ fn totals_before(shared: &Shared, file: &IndexFile) -> Result<FrameTotals> {
     let layout = shared.layout();
     let before = layout.parts.iter().find_map(|part| match part {
         Part::File(part) if Arc::ptr_eq(part.segment(), segment) => {
-            Some(part.totals()).filter(|_| part.extent().end == file.extent().start)
+            (part.extent().end == file.extent().start).then_some(part.totals())
         }
         _ => None,
     });

@@ -56,7 +56,7 @@ fn take_sealed(shared: &Shared) -> Result<Taken> {
         for listed in &manifest.segments {
             let layout = shared.layout();
             // The last segment is still being read.
-            let sealed = layout.segments.split_last().map(|(_, sealed)| sealed).unwrap_or_default();
+            let sealed = layout.segments.split_last().map_or_default(|(_, sealed)| sealed);
             let nth = sealed.partition_point(|own| own.header.number < listed.0);
             let Some(own) = sealed.get(nth) else {
                 taken.all = sealed.last().is_none_or(|own| own.header.number <= previous);

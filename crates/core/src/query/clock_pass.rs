@@ -315,5 +315,5 @@ fn holders(view: &View, filters: &[Filter]) -> Result<Option<BTreeSet<usize>>> {
             }
         }
     }
-    Ok(Some(holders).filter(|_| !filters.is_empty()))
+    Ok((!filters.is_empty()).then_some(holders))
 }

@@ -219,7 +219,7 @@ impl Fetch {
     /// and becomes an error when it is the first.
     fn locate<'a>(&self, view: &'a View) -> Result<Vec<LocatedHit<'a>>> {
         let left = self.group.get(self.next..).unwrap_or_default();
-        let now = Some(Moment::now()).filter(|_| !wait_policy::must_not_wait());
+        let now = (!wait_policy::must_not_wait()).then(Moment::now);
         for hit in left {
             if let Some(part) = view.parts().get(hit.part) {
                 part.prefetch_offset(hit.local, now);

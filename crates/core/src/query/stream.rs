@@ -113,7 +113,7 @@ impl EntityParts {
                 continue;
             };
             match entry.previous {
-                Some(position) => self.previous = Some(position).filter(|_| may_skip),
+                Some(position) => self.previous = may_skip.then_some(position),
                 None if entry.continues() => {}
                 None => self.below = 0,
             }

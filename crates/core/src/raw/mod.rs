@@ -135,7 +135,7 @@ impl RawStore {
     }
 
     fn waiter(&self) -> Arc<Waiter> {
-        Waiter::at(self.writer.as_ref().map(|writer| writer.gate()).unwrap_or_default())
+        Waiter::at(self.writer.as_ref().map_or_default(|writer| writer.gate()))
     }
 
     /// Refuses appends to a store without a writer.

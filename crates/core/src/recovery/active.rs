@@ -50,7 +50,7 @@ pub(super) fn recover_active(
     // After a clean close, runs are opened on first use. After a crash, or if a writer in another
     // process may replace them, each one is checked now.
     let may_open_lazily = !shared.options.read_only && own.is_some_and(|published| published.clean);
-    let names = Some(runs).filter(|_| may_open_lazily);
+    let names = may_open_lazily.then_some(runs);
     let (start, base, before) = load_runs(shared, active, limit, names, watch)?;
     let scan = FrameScan { segment: active, start, base, limit, past_damage: false, before, watch };
     let synced = own.map_or(0, |published| published.durable_upto);

@@ -86,7 +86,7 @@ pub(super) fn load_runs(
     let (mut start, mut base) = (HEADER_PAGE, segment.header.base_position);
     let mut totals = FrameTotals { recorded_us: 0, frames: 0, running: segment.first_hash()? };
     let is_there = |path: &Path| names.is_none_or(|names| is_listed(names, path));
-    let known = names.map(|names| known_runs(shared, segment, names)).unwrap_or_default();
+    let known = names.map_or_default(|names| known_runs(shared, segment, names));
     let mut known = known.into_iter();
     loop {
         let path = shared.run_path(segment.header.number, start);
@@ -125,7 +125,7 @@ pub(super) fn load_runs(
 /// was merged with others since.
 fn known_runs(shared: &Shared, segment: &Segment, names: &[String]) -> Vec<Summary> {
     let catalog = shared.catalog.lock();
-    let runs = catalog.as_ref().map(|catalog| catalog.runs_of(segment)).unwrap_or_default();
+    let runs = catalog.as_ref().map_or_default(|catalog| catalog.runs_of(segment));
     let is_there =
         |run: &Summary| is_listed(names, &shared.run_path(segment.header.number, run.extent.start));
     if runs.iter().all(is_there) { runs.to_vec() } else { Vec::new() }

@@ -33,7 +33,7 @@ pub(crate) fn correct(
     let mut plan = Plan::new(fs, host, directory, integrity);
     plan.correct_all(&Unobserved)?;
     let fs = plan.changed() as Arc<dyn Fs>;
-    let first = plan.first.map(|first| first.damage).unwrap_or_default();
+    let first = plan.first.map_or_default(|first| first.damage);
     Ok(CorrectedFiles {
         fs,
         damage: plan.noted.into_iter().chain(first).collect(),

@@ -185,7 +185,7 @@ impl Plan {
     ) -> Result<Option<(Action, Vec<u8>)>> {
         let Some(gap) = Gap::at(segment, offset)? else { return Ok(None) };
         let checksum = &segment.checksum;
-        let lost = self.known.as_ref().map(|known| known.lost.as_slice()).unwrap_or_default();
+        let lost = self.known.as_ref().map_or_default(|known| known.lost.as_slice());
         if let Some(bytes) = gap.filled_with(lost, checksum) {
             return Ok(Some((Action::Deletions, bytes)));
         }

@@ -20,7 +20,7 @@ pub(crate) fn stage(
     next: Option<Current>,
 ) -> Result<()> {
     let path = store.join(DIRECTORY).join(NEXT);
-    let bytes = next.map(|next| next.encode(store_id)).unwrap_or_default();
+    let bytes = next.map_or_default(|next| next.encode(store_id));
     fs::replace(file_system, &path, &bytes).at(&path)
 }
 

@@ -332,6 +332,8 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[derive(Debug)]
@@ -368,8 +370,8 @@ mod tests {
         let queue = Queue::new(1 << 20);
         let ticket = queue.sync().unwrap();
         queue.sync_by(Instant::now());
-        assert!(matches!(queue.wait(), Some(WakeReason::Sync)));
-        assert!(matches!(queue.wait(), Some(WakeReason::Work)), "a due sync is done once");
+        assert_matches!(queue.wait(), Some(WakeReason::Sync));
+        assert_matches!(queue.wait(), Some(WakeReason::Work), "a due sync is done once");
         queue.close();
         drop(ticket);
     }

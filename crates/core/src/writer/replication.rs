@@ -254,9 +254,7 @@ impl Sequencer {
                     self.group.end_append();
                 }
             }
-            self.group.set_tombstone(
-                commit.tombstone.as_ref().map(Tombstone::encode).unwrap_or_default(),
-            );
+            self.group.set_tombstone(commit.tombstone.as_ref().map_or_default(Tombstone::encode));
             let reserved = self.fits().then(|| self.reserve());
             if let Some(Ok(())) = reserved {
                 return Ok(start);

@@ -187,7 +187,7 @@ impl Sequencer {
         let Some(first) = first.filter(|first| in_order(*first)) else {
             let event = append.events.get(known);
             return Err(Error::IdConflict {
-                entity: event.map(|event| event.entity.to_owned()).unwrap_or_default(),
+                entity: event.map_or_default(|event| event.entity.to_owned()),
                 id: event.and_then(|event| event.id).unwrap_or_default(),
                 index: known as u32,
                 stored: found.iter().map(Option::is_some).collect(),

@@ -19,7 +19,7 @@ impl Watcher for Left {
             return Ok(());
         }
         let one_less = |left: u64| left.checked_sub(1);
-        match self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less) {
+        match self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less) {
             Ok(_) => Ok(()),
             Err(_) => Err(io::Error::other("stopped")),
         }

@@ -1,5 +1,6 @@
 //! Backups of stores in use: each opens as the store was, and one that is interrupted leaves the backup before.
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -172,7 +173,7 @@ fn a_directory_with_anything_but_an_older_state_of_the_store_is_refused_and_left
 
     store.backup(target.path(), &Unobserved).unwrap();
     let copy = Store::open(target.path(), small()).unwrap();
-    assert!(matches!(store.backup(target.path(), &Unobserved), Err(Error::Locked { .. })));
+    assert_matches!(store.backup(target.path(), &Unobserved), Err(Error::Locked { .. }));
     append(&copy, &[event("a", "of the copy", b"")]).unwrap();
     copy.close().unwrap();
     append(&store, &[event("a", "f", b""), event("a", "f", b"")]).unwrap();
@@ -193,7 +194,7 @@ fn a_backup_can_be_backed_up_in_turn_and_restored() {
         restored.backup(second.path(), &Unobserved).unwrap();
         let copy = Store::open(second.path(), StoreOptions { read_only: true, ..small() }).unwrap();
         assert_eq!(all(&copy).unwrap(), all(&restored).unwrap());
-        assert!(verify(&copy).damage.is_empty());
+        assert_eq!(verify(&copy).damage, []);
     }
 }
 
@@ -207,9 +208,9 @@ fn a_damaged_store_is_not_backed_up() {
     let fs: &dyn Fs = &DiskFs;
     let file = fs.open(&own.path().join("segments/0000000001.seg"), OpenMode::Write).unwrap();
     file.write_at(b"xx", 4200).unwrap();
-    assert!(!verify(&store).damage.is_empty());
+    assert_ne!(verify(&store).damage, []);
     let refused = store.backup(target.path(), &Unobserved);
-    assert!(matches!(refused, Err(Error::Corrupt { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Corrupt { .. }));
     let copy = Store::open(target.path(), small()).unwrap();
     assert_eq!((all(&copy).unwrap().len(), verify(&copy).damage), (1, vec![]));
 }
@@ -384,7 +385,7 @@ fn a_backup_tells_its_progress_and_can_be_cancelled() {
     let target: Arc<dyn Fs> = Arc::new(MemoryFs::default());
     let cancelling = Shares { most: Some(1), ..Shares::default() };
     let cancelled = store.backup_to(&target, &root(), &cancelling);
-    assert!(matches!(cancelled, Err(Error::Cancelled)), "{cancelled:?}");
+    assert_matches!(cancelled, Err(Error::Cancelled));
     let (shares, target) = (Shares::default(), Arc::new(MemoryFs::default()) as Arc<dyn Fs>);
     store.backup_to(&target, &root(), &shares).unwrap();
     assert!(shares.seen.lock().iter().any(|share| *share > 0.5));

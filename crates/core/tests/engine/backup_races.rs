@@ -185,5 +185,5 @@ fn a_reader_verifies_without_damage_wherever_a_second_compaction_overtakes_it() 
 
 #[test]
 fn a_reader_reads_without_damage_wherever_a_second_compaction_overtakes_it() {
-    overtake_twice(|reader| Box::new(|| assert!(!all(reader).unwrap().is_empty())));
+    overtake_twice(|reader| Box::new(|| assert_ne!(all(reader).unwrap(), [])));
 }

@@ -1,5 +1,6 @@
 //! Readers whose files are changed by somebody else than a writer.
 
+use std::assert_matches;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -119,7 +120,7 @@ fn a_reader_of_an_image_follows_a_compaction_that_has_removed_its_file() {
     delete(&writer, "order:2", &Removal::Delete);
     compact(&writer);
     assert_eq!(all(&reader).unwrap(), all(&writer).unwrap());
-    assert!(reader.damage().is_empty());
+    assert_eq!(reader.damage(), []);
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn a_reader_of_an_image_follows_the_writer_of_its_container() {
         assert_eq!(seen.len(), length);
         assert_eq!((&*seen[0].payload, &*seen[length - 1].payload), (&b"one"[..], &b"two"[..]));
     }
-    assert!(reader.damage().is_empty());
+    assert_eq!(reader.damage(), []);
 }
 
 #[test]
@@ -157,8 +158,8 @@ fn a_reader_says_that_a_backup_was_copied_over_its_store() {
     copy_dir(&backup, &live);
     let assert_stale = |reader: &Store| {
         let error = all(reader).unwrap_err();
-        assert!(matches!(&error, Error::Io { errno, .. } if errno == "ESTALE"), "{error}");
-        assert!(reader.damage().is_empty());
+        assert_matches!(&error, Error::Io { errno, .. } if errno == "ESTALE");
+        assert_eq!(reader.damage(), []);
     };
     assert_stale(&before[0]);
     append_some(20, b"new");
@@ -187,6 +188,6 @@ fn a_reader_says_so_too_if_the_backup_has_fewer_files() {
 
     copy_dir(&backup, &live);
     let error = all(&reader).unwrap_err();
-    assert!(matches!(&error, Error::Io { errno, .. } if errno == "ESTALE"), "{error}");
-    assert!(reader.damage().is_empty());
+    assert_matches!(&error, Error::Io { errno, .. } if errno == "ESTALE");
+    assert_eq!(reader.damage(), []);
 }

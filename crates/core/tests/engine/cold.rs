@@ -2,6 +2,7 @@
 //! damage.
 #![expect(clippy::disallowed_methods, reason = "it acts on the store's files from outside")]
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -207,7 +208,7 @@ fn reads_make_few_requests() {
 fn a_failure_of_any_request_fails_its_call_and_leaves_no_trace() {
     type Work = fn(&Cold, &Store) -> Result<()>;
     let works: [Work; 7] = [
-        |cold, store| all(store).map(|events| assert!(events == cold.events)),
+        |cold, store| all(store).map(|events| assert!(events == cold.events, "the events differ")),
         |_, store| stream(store, "order:07").map(|events| assert_eq!(events.len(), 32)),
         |cold, store| {
             let payload = &cold.filled(7).payload;
@@ -259,7 +260,7 @@ fn a_damaged_index_stays_until_the_bucket_is_back() {
     assert_eq!(fault(read), BucketFault::Unreachable);
     assert!(cold.file(2, "idx").exists());
     *cold.objects.failing.lock() = 0..0;
-    assert!(all(&cold.open()).unwrap() == cold.events);
+    assert!(all(&cold.open()).unwrap() == cold.events, "the events differ");
 }
 
 #[test]
@@ -308,10 +309,10 @@ fn without_its_bucket_a_store_opens_takes_appends_and_reads_local_events() {
     assert!(store.latest("order:99").unwrap().is_some() && store.damage().is_empty());
     store.close().unwrap();
     assert_eq!(fault(repair(cold.path(), REPAIR, &Unobserved)), BucketFault::Unconfigured);
-    assert!(matches!(
+    assert_matches!(
         protect(cold.path(), ring(&[1]), true, &Unobserved),
         Err(Error::InvalidArgument { .. })
-    ));
+    );
 }
 
 #[test]
@@ -342,7 +343,7 @@ fn a_compaction_purges_cold_segments_and_reads_go_on_without_the_old_objects() {
         while let Some(batch) = read.next().unwrap() {
             events.extend(Batch::new(batch).events(&source).unwrap());
         }
-        assert!(left(&events) == left(&cold.events));
+        assert!(left(&events) == left(&cold.events), "the events differ");
     }
     assert!(verify(&store).ok && verify(&reader).ok);
 }
@@ -384,7 +385,7 @@ fn a_segment_stays_if_its_object_is_damaged_or_of_another_segment() {
     {
         assert_eq!(fault(pin.cold_file(name, "key", bytes)), BucketFault::Missing);
     }
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
 }
 
 #[test]
@@ -398,7 +399,7 @@ fn only_a_repair_gives_up_the_events_of_a_missing_or_damaged_object() {
         cold.objects.by_key.lock().extend((!is_missing).then_some((key, object)));
         let store = cold.open();
         assert_eq!(fault(all(&store)), BucketFault::Missing);
-        assert!(store.damage().is_empty());
+        assert_eq!(store.damage(), []);
         store.close().unwrap();
         let report = repair(cold.path(), cold.repairing(), &Unobserved).unwrap();
         let store = cold.open();
@@ -406,7 +407,7 @@ fn only_a_repair_gives_up_the_events_of_a_missing_or_damaged_object() {
         let contents = |events: &[BatchEvent]| -> Vec<_> {
             events.iter().map(|one| (one.position, one.link, one.payload.clone())).collect()
         };
-        assert!(contents(&left) == contents(&kept(&cold.events, &report)));
+        assert!(contents(&left) == contents(&kept(&cold.events, &report)), "the events differ");
         let lost = cold.events.len() - left.len();
         assert!(
             if is_missing { (900..1100).contains(&lost) } else { (1..20).contains(&lost) },
@@ -461,9 +462,12 @@ fn damage_of_a_cold_file_is_found_and_a_copy_of_its_object_repairs_it() {
 fn a_backup_is_plain_and_complete() {
     let (cold, target) = (Cold::new(), tempfile::tempdir().unwrap());
     cold.open().backup(target.path(), &Unobserved).unwrap();
-    assert!(files(target.path(), ".cold").is_empty());
+    assert_eq!(files(target.path(), ".cold"), [] as [PathBuf; 0]);
     assert_eq!(fs::read(target.path().join("MANIFEST")).unwrap()[17], 0);
-    assert!(all(&Store::open(target.path(), small()).unwrap()).unwrap() == cold.events);
+    assert!(
+        all(&Store::open(target.path(), small()).unwrap()).unwrap() == cold.events,
+        "the events differ"
+    );
 }
 
 #[test]
@@ -483,7 +487,7 @@ fn the_writer_and_its_readers_let_go_of_the_local_files() {
     while files(directory.path(), ".cold").len() < 3 {
         objects.offload_all(&store).unwrap();
     }
-    assert!(all(&reader).unwrap() == events);
+    assert!(all(&reader).unwrap() == events, "the events differ");
     // A closed file is unmapped at a later closing, if a thread of another test was reading at the time.
     let is_released = |_| {
         std::thread::sleep(Duration::from_millis(10));

@@ -1,5 +1,6 @@
 //! Compaction: what it removes from the files, and what stays.
 
+use std::assert_matches;
 use std::path::Path;
 
 use memchr::memmem;
@@ -67,7 +68,7 @@ fn nothing_of_a_deleted_entity_is_left_in_any_file() {
     let source = store.source();
     let batch = tetralog_core::Batch::new(reader.next().unwrap().unwrap());
     delete(&store, "secret", &Removal::Delete);
-    assert!(!holding(directory.path(), "secret").is_empty());
+    assert_ne!(holding(directory.path(), "secret"), [] as [String; 0]);
     let would = store.compact(Compaction::All, true, &Unobserved).unwrap();
     let compacted = compact(&store);
     assert_eq!((compacted.events, would.events), (2000, 2000));
@@ -128,7 +129,7 @@ fn an_undelete_after_an_interrupted_compaction_restores_what_is_left_and_counts_
         let id = delete(&store, "secret", &Removal::Delete);
         let compacted = store.compact(Compaction::All, false, &StopAt(reports.into()));
         let Ok(restored) = store.undelete(id) else { break };
-        assert!(matches!(compacted, Err(Error::Cancelled)), "{compacted:?}");
+        assert_matches!(compacted, Err(Error::Cancelled));
         // A compaction goes from the newest segment to the oldest.
         assert_eq!(stream(&store, "secret").unwrap(), before[..restored.events as usize]);
         assert!(verify(&store).ok);
@@ -237,7 +238,7 @@ fn readers_beside_the_writer_go_on_after_a_compaction() {
         assert_eq!(all(&reader).unwrap().len(), 2001);
         let report = verify(&reader);
         assert!(report.ok, "{:?}", report.damage.first());
-        assert!(reader.damage().is_empty());
+        assert_eq!(reader.damage(), []);
     }
 }
 
@@ -284,7 +285,7 @@ fn a_backup_follows_the_compactions_of_its_store() {
     append(&store, &[event("open", "next", b"2"), event("open", "next", b"3")]).unwrap();
     delete(&store, "open", &Removal::Delete);
     compact(&store);
-    assert!(matches!(back_up(), Err(Error::Format { .. })));
+    assert_matches!(back_up(), Err(Error::Format { .. }));
 }
 
 #[test]
@@ -317,7 +318,7 @@ fn a_read_by_clock_that_would_go_on_after_a_removed_event_is_refused() {
     };
     assert_eq!(later(4).unwrap(), 0);
     compact(&store);
-    assert!(matches!(later(4), Err(Error::InvalidArgument { .. })), "it would begin anew");
+    assert_matches!(later(4), Err(Error::InvalidArgument { .. }), "it would begin anew");
     assert_eq!(later(5).unwrap(), 2);
 }
 
@@ -367,7 +368,7 @@ fn readers_open_verify_and_back_up_while_files_are_replaced() {
             for reader in [&fresh, &long] {
                 let report = verify(reader);
                 assert!(report.ok, "{:?}", report.damage.first());
-                assert!(reader.damage().is_empty());
+                assert_eq!(reader.damage(), []);
             }
             fresh.backup(backup.path(), &Unobserved).unwrap();
         }

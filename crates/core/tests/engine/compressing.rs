@@ -1,6 +1,7 @@
 //! Compressed segments: they read like plain ones, and go along with readers, compaction, backups and repair.
 #![expect(clippy::disallowed_methods, reason = "it acts on the store's files from outside")]
 
+use std::assert_matches;
 use std::fs;
 use std::io;
 use std::ops::ControlFlow;
@@ -217,7 +218,7 @@ fn a_plain_file_is_released_although_its_compaction_was_cancelled() {
         0 => ControlFlow::Continue(()),
         _ => ControlFlow::Break(()),
     });
-    assert!(matches!(store.compact(Compaction::All, false, &cancel), Err(Error::Cancelled)));
+    assert_matches!(store.compact(Compaction::All, false, &cancel), Err(Error::Cancelled));
     assert!(compress_all(&store) >= 3);
     let is_released = |_| {
         std::thread::sleep(Duration::from_millis(10));
@@ -349,7 +350,7 @@ fn a_full_disk_leaves_the_segment_plain_and_does_not_stop_a_purge() {
     store.close().unwrap();
     let store = open();
     watched.watcher.0.store(true, Ordering::SeqCst);
-    assert!(matches!(store.compress_next(0, &Unobserved), Err(Error::DiskFull { .. })));
+    assert_matches!(store.compress_next(0, &Unobserved), Err(Error::DiskFull { .. }));
     assert!(!names().contains(".0.tmp") && !names().contains("zst"), "{}", names());
     watched.watcher.0.store(false, Ordering::SeqCst);
     assert_eq!(compress_all(&store), 3);
@@ -392,7 +393,7 @@ fn a_damaged_segment_stays_plain_and_the_later_ones_are_compressed() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = filled(directory.path(), small());
     flip(&segment(directory.path(), 1, "seg"), 500_000);
-    assert!(matches!(store.compress_next(0, &Unobserved), Err(Error::Corrupt { .. })));
+    assert_matches!(store.compress_next(0, &Unobserved), Err(Error::Corrupt { .. }));
     assert_eq!(compress_all(&store), 2);
     assert!(segment(directory.path(), 1, "seg").exists() && !store.has_compression_due(0));
     assert_eq!(files(directory.path(), ".0.tmp"), Vec::<PathBuf>::new());
@@ -435,7 +436,7 @@ fn a_file_that_is_cut_under_an_open_store_is_reported_as_damage() {
     let file = fs::OpenOptions::new().write(true).open(segment(directory.path(), 2, "seg.zst"));
     if file.unwrap().set_len(5000).is_ok() {
         assert_eq!(verify(&store).damage[0].segment, 2);
-        assert!(matches!(all(&store), Err(Error::Corrupt { .. })));
+        assert_matches!(all(&store), Err(Error::Corrupt { .. }));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Deletions: what they hide, from whom, and what survives them.
 
+use std::assert_matches;
 use std::path::Path;
 
 use tetralog_core::{
@@ -89,10 +90,7 @@ fn conditions_pass_over_deleted_events() {
     let condition = Condition { filters: vec![fact("even")], after: None };
     let options = AppendOptions { unless: vec![condition], ..AppendOptions::default() };
     let next = [event("c", "next", b"")];
-    assert!(matches!(
-        store.append(&next, &options),
-        Err(Error::ConditionFailed { position: 0, .. })
-    ));
+    assert_matches!(store.append(&next, &options), Err(Error::ConditionFailed { position: 0, .. }));
     delete(&store, Subject::Query(vec![fact("even")])).unwrap();
     store.append(&next, &options).unwrap();
 }
@@ -112,7 +110,7 @@ fn a_deletion_and_its_events_are_one_commit_and_a_retry_deletes_nothing_more() {
     assert_eq!(again, first, "the answer of the first call");
     assert_eq!(positions(&stream(&store, "a").unwrap()), [9], "the new event is still there");
     let refused = delete_with(&store, ReadSpec::new(entity("a")), packed(&[], &options));
-    assert!(matches!(refused, Err(Error::WrongExpectedVersion { actual: Some(4), .. })));
+    assert_matches!(refused, Err(Error::WrongExpectedVersion { actual: Some(4), .. }));
 }
 
 #[test]
@@ -125,7 +123,7 @@ fn an_undone_deletion_shows_only_what_no_other_one_covers() {
     let undone = store.undelete(one.id).unwrap();
     assert_eq!((undone.events, undone.entities), (2, 1));
     assert_eq!(positions(&all(&store).unwrap()), [2, 3, 6, 7]);
-    assert!(matches!(store.undelete(one.id), Err(Error::InvalidArgument { .. })));
+    assert_matches!(store.undelete(one.id), Err(Error::InvalidArgument { .. }));
     store.undelete(two.id).unwrap();
     assert_eq!(positions(&all(&store).unwrap()), (0..8).collect::<Vec<_>>());
     assert_eq!(store.stats().unwrap().entities, 2);
@@ -241,7 +239,7 @@ fn a_filter_that_matches_everything_is_refused() {
     ];
     for subject in subjects {
         let refused = delete(&store, subject.clone());
-        assert!(matches!(refused, Err(Error::InvalidArgument { .. })), "{subject:?}");
+        assert_matches!(refused, Err(Error::InvalidArgument { .. }), "{subject:?}");
     }
     assert_eq!(all(&store).unwrap().len(), 2);
 }
@@ -317,7 +315,7 @@ fn a_reader_beside_the_writer_learns_of_deletions() {
     assert_eq!(positions(&all(&reader).unwrap()), [1, 3, 5, 7]);
     store.undelete(deleted.id).unwrap();
     assert_eq!(all(&reader).unwrap().len(), 8);
-    assert!(matches!(delete(&reader, entity("a")), Err(Error::ReadOnly { .. })));
+    assert_matches!(delete(&reader, entity("a")), Err(Error::ReadOnly { .. }));
 }
 
 #[test]
@@ -351,7 +349,7 @@ fn a_repair_keeps_deletions_and_what_the_manifest_says_of_them() {
     bytes[last - 12] ^= 0x10;
     std::fs::write(&segment, bytes).unwrap();
     let damaged = Store::open(root.path(), small()).unwrap();
-    assert!(!damaged.damage().is_empty());
+    assert_ne!(damaged.damage(), []);
     common::release(damaged);
     let report = tetralog_core::repair(root.path(), common::REPAIR, &Unobserved).unwrap();
     assert_eq!((report.events, report.lost), (8, None));

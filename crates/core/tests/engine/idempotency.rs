@@ -1,5 +1,6 @@
 //! Appends with the same idempotency key are stored once: the first one counts, whatever a later one contains.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 use tetralog_core::{
@@ -56,10 +57,10 @@ fn the_first_append_with_an_idempotency_key_stands_whatever_the_next_one_wants()
     for round in 0..3 {
         assert_first(&once(&store, "a", &["elsewhere"], AppendOptions::default()).unwrap());
         assert_first(&once(&store, "a", &["z"; 5], failing.clone()).unwrap());
-        assert!(matches!(
+        assert_matches!(
             once(&store, "b", &["elsewhere"], failing.clone()),
             Err(Error::WrongExpectedVersion { .. })
-        ));
+        );
         store.close().unwrap();
         if round == 1 {
             delete_derived(directory.path());
@@ -101,7 +102,7 @@ fn an_ordinary_append_with_a_derived_id_is_known_by_all_its_ids() {
     assert!(append(&store, &[copied("x", ids[0])]).unwrap().duplicate);
     assert!(!append(&store, &[copied("y", ids[0])]).unwrap().duplicate, "as of an import");
     let partly = append(&store, &[copied("x", ids[0]), copied("x", ids[1])]);
-    assert!(matches!(partly, Err(Error::IdConflict { .. })));
+    assert_matches!(partly, Err(Error::IdConflict { .. }));
 }
 
 #[test]
@@ -110,6 +111,6 @@ fn an_append_that_is_made_once_needs_a_derived_id() {
     let options = AppendOptions { once: true, ..AppendOptions::default() };
     for id in [None, Some([7; 16])] {
         let refused = store.append(&[NewEvent { id, ..event("x", "made", b"") }], &options);
-        assert!(matches!(refused, Err(Error::InvalidArgument { .. })));
+        assert_matches!(refused, Err(Error::InvalidArgument { .. }));
     }
 }

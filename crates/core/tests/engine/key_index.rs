@@ -1,6 +1,7 @@
 //! Heads, ids and candidates over many segments answer as a plain list would, whatever becomes of the
 //! derived files in between: deleted, damaged, cut short, or left behind by a crash.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::ops::ControlFlow;
@@ -283,7 +284,7 @@ fn an_append_needs_nothing_of_the_record_before_it_that_the_directory_has() {
     let store = Store::open(&path, options()).unwrap();
     let receipt = append(&store, &[event(QUIET, "happened", b"again")]).unwrap();
     assert_eq!(receipt.versions, Some((1, 1)));
-    assert!(matches!(stream(&store, QUIET), Err(Error::Corrupt { .. })));
+    assert_matches!(stream(&store, QUIET), Err(Error::Corrupt { .. }));
 }
 
 #[test]
@@ -301,8 +302,8 @@ fn nothing_is_linked_to_an_event_that_the_directory_could_not_read() {
         append(&store, &[event("another", "happened", b"")]).unwrap();
         store.close().unwrap();
     }
-    assert!(!files(&path, ".heads").is_empty());
+    assert_ne!(files(&path, ".heads"), [] as [PathBuf; 0]);
     let store = Store::open(&path, options()).unwrap();
     let refused = append(&store, &[event(QUIET, "happened", b"again")]);
-    assert!(matches!(refused, Err(Error::Corrupt { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Corrupt { .. }));
 }

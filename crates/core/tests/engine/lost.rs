@@ -1,5 +1,6 @@
 //! Events that are lost: no read passes over them, and each error says from where reading can go on.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use tetralog_core::fs::{Fs, OpenMode};
@@ -107,6 +108,6 @@ fn a_directory_that_has_lost_its_log_is_not_taken_for_a_new_store() {
     for lost in [root().join("HEAD"), runs] {
         let mut files = files.clone();
         files.retain(|path, _| !path.starts_with(&lost));
-        assert!(matches!(open(&files), Err(Error::Format { .. })), "without {}", lost.display());
+        assert_matches!(open(&files), Err(Error::Format { .. }), "without {}", lost.display());
     }
 }

@@ -99,7 +99,7 @@ fn no_event_of_another_store_is_given_out_whatever_file_is_copied() {
             let is_log = path.extension().is_some_and(|ending| ending == "seg");
             for store in [open(&files).map(|(store, _)| store), open_reader(&files)] {
                 let store = store.unwrap();
-                assert_eq!(letters(&store), BTreeSet::from([b'm']), "{}", path.display());
+                assert_eq!(letters(&store), BTreeSet::from(*b"m"), "{}", path.display());
                 assert_eq!(store.damage().is_empty(), !is_log, "{}", path.display());
             }
         }
@@ -208,7 +208,7 @@ fn an_older_copy_of_a_segment_is_damage_and_never_hides_what_is_missing() {
     files.insert(segment(2), older.remove(&segment(2)).unwrap());
     for store in [open(&files).unwrap().0, open_reader(&files).unwrap()] {
         assert!(common::all(&store).is_err());
-        assert!(!store.damage().is_empty());
+        assert_ne!(store.damage(), []);
     }
     let report = check_repair(&files, &events, "an older copy");
     assert_eq!((report.events, report.replaced.ranges), (10, vec![(5, 5)]), "the copy lacks one");

@@ -291,7 +291,7 @@ fn what_outlives_a_store_changes_no_file_when_it_meets_a_run_that_is_another_now
         assert_eq!(source.previous_links(&[event.position]).unwrap(), previous.link);
     }
     let after: Vec<_> = runs.iter().map(|run| bytes_of(&fs, run)).collect();
-    assert!(after == before);
+    assert!(after == before, "the files differ");
 }
 
 /// The state of a catalog when the store is opened.
@@ -342,7 +342,7 @@ fn check(store: &Store, events: &[BatchEvent]) {
     let own: Vec<_> = events.iter().filter(|event| event.entity == "entity:3").cloned().collect();
     assert_eq!(stream(store, "entity:3").unwrap(), own);
     assert_eq!(store.stats().unwrap().events, events.len() as u64);
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
 }
 
 proptest! {

@@ -1,5 +1,6 @@
 //! Compaction of what is no part of the log: outdated values, and copies that were set aside.
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -197,7 +198,7 @@ fn states_of_events_that_the_log_does_not_have_go() {
     assert!(compact(&store).bytes > 0);
     assert_eq!(compact(&store).bytes, 0);
     let lost = get(&store, StateKind::Consumer, "a");
-    assert!(matches!(lost, Err(Error::StateLost { .. })), "a consumer must not begin again");
+    assert_matches!(lost, Err(Error::StateLost { .. }), "a consumer must not begin again");
 }
 
 #[test]
@@ -207,11 +208,11 @@ fn only_a_writer_compacts_and_others_are_told_what_it_would_remove() {
     set(&store, META, "a", Some("2"));
     let reader = reopen(&(fs as Arc<dyn Fs>), true);
     let refused = reader.compact(Compaction::All, false, &Unobserved);
-    assert!(matches!(refused, Err(Error::ReadOnly { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::ReadOnly { .. }));
     assert_eq!(planned(&reader), planned(&store));
     store.close().unwrap();
     let refused = store.compact(Compaction::All, false, &Unobserved);
-    assert!(matches!(refused, Err(Error::Closed)), "{refused:?}");
+    assert_matches!(refused, Err(Error::Closed));
 }
 
 #[test]

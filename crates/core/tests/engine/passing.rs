@@ -1,5 +1,6 @@
 //! Trouble with the files that come next: appends are refused as long as it lasts, and the store works again.
 
+use std::assert_matches;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ fn meet(errno: i32, works: usize) -> bool {
         match append(&store, &[event("a", "f", &payload)]) {
             Ok(_) => appended += 1,
             Err(error) => {
-                assert!(matches!(error, Error::Io { .. } | Error::DiskFull { .. }), "{error:?}");
+                assert_matches!(error, Error::Io { .. } | Error::DiskFull { .. });
                 assert_eq!(error.written(), Written::No);
                 assert!(Instant::now() < deadline, "it works again");
             }

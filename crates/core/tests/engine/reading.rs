@@ -1,6 +1,8 @@
 //! Reading at once, on a thread that must not wait, and by other threads: the same answers, and never
 //! a wait.
 
+use std::assert_matches;
+
 use tetralog_core::{
     Batch, BatchEvent, Checkpoint, Error, Filter, Order, Pattern, Read, ReadSpec, Result, Store,
     StoreOptions, Subject,
@@ -302,6 +304,6 @@ fn a_checkpoint_is_a_place_in_the_log_for_every_read() {
         let other = Some(Checkpoint { position: place.position, link: [0; 8] });
         let wrong = ReadSpec { checkpoint: other, ..ReadSpec::new(Subject::All) };
         let refused = store.read(wrong).unwrap().next();
-        assert!(matches!(refused, Err(Error::CheckpointDiverged { .. })), "{refused:?}");
+        assert_matches!(refused, Err(Error::CheckpointDiverged { .. }));
     }
 }

@@ -63,7 +63,7 @@ fn a_healthy_store_is_left_alone() {
     let (files, events) = example(40);
     let report = check(&files, &events, "healthy");
     assert_eq!((report.steps.len(), report.lost, report.kept), (0, None, None));
-    assert!(report.damage.is_empty());
+    assert_eq!(report.damage, []);
 }
 
 /// Every byte that matters: a flipped one is put right, and nothing is lost.
@@ -228,7 +228,7 @@ impl Watcher for Room {
             _ => false,
         };
         let one_less = |left: u64| left.checked_sub(u64::from(takes_room));
-        let left = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+        let left = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         left.map_or_else(|_| Err(io::ErrorKind::StorageFull.into()), |_| Ok(()))
     }
 }
@@ -429,7 +429,7 @@ fn a_reader_is_told_that_the_store_was_repaired() {
         Store::open_with(Arc::clone(&fs), Arc::clone(&host), root(), options).unwrap()
     };
     let before = reader();
-    assert!(!before.damage().is_empty());
+    assert_ne!(before.damage(), []);
     repair_with(&fs, &host, &root(), common::DRY_RUN, &Unobserved).unwrap();
     assert!(before.stats().is_ok(), "a dry run replaces nothing");
     let report = repair_with(&fs, &host, &root(), common::REPAIR, &Unobserved).unwrap();

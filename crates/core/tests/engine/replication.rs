@@ -1,5 +1,6 @@
 //! Replication: every node writes the changes of the journal, and nothing else.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -228,7 +229,7 @@ fn a_change_of_another_history_or_with_a_wrong_byte_is_refused() {
     other.add("a", b"4");
     other.put(&[]);
     assert_eq!(other.store.head().unwrap(), Some(1));
-    assert!(verify(&other.store).damage.is_empty());
+    assert_eq!(verify(&other.store).damage, []);
 }
 
 #[test]
@@ -258,7 +259,7 @@ fn a_value_is_refused_if_another_node_has_changed_its_fencing_token() {
         || vec![FencingToken { kind: StateKind::Meta, name: "name".to_owned(), value: None }];
     other.submit_command(&[&one], |store| store.state().set_if(&[meta(b"1")], absent())).unwrap();
     let late = one.submit_command(&[&other], |store| store.state().set_if(&[meta(b"2")], absent()));
-    assert!(matches!(late, Err(Error::Outdated)));
+    assert_matches!(late, Err(Error::Outdated));
     assert_eq!(one.store.state().get(StateKind::Meta, "name").unwrap().unwrap(), b"1");
 }
 
@@ -382,7 +383,7 @@ fn a_node_is_not_written_without_its_journal_until_it_leaves() {
     store.node().unwrap().leave().unwrap();
     store.close().unwrap();
     let store = Store::open(directory.path(), small()).unwrap();
-    assert!(store.state().list(StateKind::Node, "", None).unwrap().values.is_empty());
+    assert_eq!(store.state().list(StateKind::Node, "", None).unwrap().values, []);
     common::append(&store, &[event("a", "f", b"")]).unwrap();
 }
 

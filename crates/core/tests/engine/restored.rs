@@ -237,7 +237,7 @@ fn a_snapshot_that_lacks_what_was_not_synced_opens_whole_within_the_same_boot() 
     file.write_at(&synced[&segment(1)], 0).unwrap();
     let options = StoreOptions { read_only: true, ..small() };
     let reader = Store::open_with(fs, Arc::new(SystemHost), root(), options).unwrap();
-    assert!(!reader.damage().is_empty());
+    assert_ne!(reader.damage(), []);
     drop(store);
 }
 

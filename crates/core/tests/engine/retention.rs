@@ -1,5 +1,6 @@
 //! Retention rules: what they hide, and for how long that holds.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use proptest::collection::vec;
@@ -45,7 +46,7 @@ fn what_a_rule_has_hidden_cannot_be_taken_back_and_stays_hidden_without_a_deleti
     let expired = expire(&store, ReadSpec { limit: Some(2), ..stream("a") });
     assert_eq!((expired.events, expired.entities), (2, 1));
     let refused = store.undelete(expired.id).unwrap_err();
-    assert!(matches!(&refused, Error::InvalidArgument { reason, .. } if reason.contains("'old'")));
+    assert_matches!(&refused, Error::InvalidArgument { reason, .. } if reason.contains("'old'"));
     let deleted = delete(&store, stream("a"), &Removal::Delete);
     assert_eq!(deleted.events, 2);
     assert_eq!(store.stats().unwrap().entities, 1);
@@ -264,7 +265,7 @@ fn a_decision_on_a_snapshot_whose_events_are_all_hidden_succeeds() {
     expire(&store, stream("a"));
     let went = [event("a", "went", b"x")];
     let expect = |version| expecting(&store, &went, Expected::Version(version));
-    assert!(matches!(expect(2), Err(Error::WrongExpectedVersion { actual: None, .. })));
+    assert_matches!(expect(2), Err(Error::WrongExpectedVersion { actual: None, .. }));
     expect(3).unwrap();
     assert!(expect(3).is_err());
     expect(4).unwrap();

@@ -66,8 +66,7 @@ impl Watcher for Space {
             _ => false,
         };
         let one_less = |left: u64| left.checked_sub(1);
-        if takes_space
-            && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err()
+        if takes_space && self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err()
         {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -90,7 +90,7 @@ fn runs_answer_like_the_tail_and_survive_reopening_and_deletion() {
 
     delete_derived(&path);
     let store = Store::open(&path, options).unwrap();
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
     check(&store, 300_000);
     let last = all(&store).unwrap().pop().unwrap();
     let receipt = append(&store, &[event(&last.entity, "next", b"")]).unwrap();
@@ -130,7 +130,7 @@ fn a_closed_store_gives_back_the_space_it_does_not_use() {
         files(&path, "").iter().map(|file| file.metadata().unwrap().blocks() * 512).sum();
     assert!(allocated < 2 * used + (9 << 20), "{allocated} bytes for {used} of log");
     let store = Store::open(&path, relaxed()).unwrap();
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
     fill(&store, 60, 120);
     assert_eq!(all(&store).unwrap().len(), 180_000);
     store.close().unwrap();
@@ -150,5 +150,5 @@ fn a_reader_that_looks_at_any_moment_answers_as_the_writer_does_whose_runs_are_m
         assert_eq!(reader.damage(), []);
     }
     assert!(verify(&reader).ok);
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
 }

@@ -3,6 +3,7 @@
 //! `npm run stress damage` sets `TETRALOG_STRESS=full`, and zeroes every page in turn.
 #![expect(clippy::print_stdout, reason = "the proof shows its counts")]
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -259,7 +260,7 @@ fn check_life_goes_on(repaired: &Repaired) {
     let verified = verify(&store);
     assert!(verified.ok, "{:?}", verified.damage);
     assert_eq!(verified.lost, lost);
-    assert!(common::all(&store).unwrap() == kept);
+    assert!(common::all(&store).unwrap() == kept, "the events differ");
     check_entities(&store, &kept, &lost.entities);
 }
 
@@ -405,7 +406,8 @@ fn on_request_the_log_is_cut_at_the_damage() {
     assert!(report.steps.iter().all(|step| step.action != Action::Salvage));
     assert!(report.events < 60 && report.lost == Some((report.events, 2999)), "{report:?}");
     assert!(
-        common::all(&open(&after).unwrap().0).unwrap() == example.seen[..report.events as usize]
+        common::all(&open(&after).unwrap().0).unwrap() == example.seen[..report.events as usize],
+        "the events differ"
     );
 }
 
@@ -427,7 +429,7 @@ fn a_backup_refuses_damage_that_opening_has_not_met() {
     let example = example(USUAL);
     for number in [1, 2] {
         let (store, _) = open(&zeroed(&example.files, &segment(number), &[9])).unwrap();
-        assert!(store.damage().is_empty());
+        assert_eq!(store.damage(), []);
         let disk = Arc::new(MemoryFs::default()) as Arc<dyn Fs>;
         let refused = store.backup_to(&disk, Path::new("/backup"), &Unobserved).unwrap_err();
         assert_eq!((refused.code(), store.damage()[0].segment), ("ERR_CORRUPT", number));
@@ -486,7 +488,7 @@ fn a_segment_that_is_copied_back_after_its_stubs_were_compacted_is_kept_aside() 
     let (store, fs) = open(&files).unwrap();
     let files = closed(&store, &fs);
     let copies: Vec<_> = files.iter().filter(|(_, bytes)| **bytes == original).collect();
-    assert!(matches!(copies[..], [(path, _)] if path.starts_with(root().join("damaged"))));
+    assert_matches!(copies[..], [(path, _)] if path.starts_with(root().join("damaged")));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Scans of frames with many events: the records of a frame are gone through in one piece, and still each
 //! is checked, and every limit holds in the middle of a frame too.
 
+use std::assert_matches;
 use std::fs::{File, read};
 use std::path::{Path, PathBuf};
 
@@ -99,7 +100,7 @@ fn a_damaged_name_harms_only_the_events_that_have_it() {
     let first_with_it = FRAME + FRAME / 2;
     let (events, end) = taken(&store, ReadSpec::new(Subject::All));
     assert_eq!(positions(&events), (0..first_with_it).collect::<Vec<_>>());
-    assert!(matches!(end, Err(Error::Corrupt { .. })), "{end:?}");
+    assert_matches!(end, Err(Error::Corrupt { .. }));
     let later = ReadSpec { from: Some(2 * FRAME as u64), ..ReadSpec::new(Subject::All) };
     let (events, end) = taken(&store, later);
     assert_eq!(events.len(), (FRAMES - 2) * FRAME);
@@ -117,7 +118,7 @@ fn a_damaged_length_of_the_names_hides_no_damaged_name() {
     damage(directory.path(), "entity b1");
     let (events, end) = taken(&store, ReadSpec::new(Subject::All));
     assert_eq!(positions(&events), (0..FRAME + FRAME / 2).collect::<Vec<_>>());
-    assert!(matches!(end, Err(Error::Corrupt { .. })), "{end:?}");
+    assert_matches!(end, Err(Error::Corrupt { .. }));
 }
 
 #[test]

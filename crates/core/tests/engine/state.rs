@@ -1,5 +1,6 @@
 //! The state log: its values, and that the loss of one is noticed.
 
+use std::assert_matches;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -318,7 +319,7 @@ fn a_value_that_is_too_large_is_refused() {
     let (store, _) = open(&Files::new()).unwrap();
     let error = set(&store, META, "a", &"x".repeat(48 << 20)).unwrap_err();
     assert_eq!(error.code(), "ERR_LIMIT_EXCEEDED");
-    assert!(matches!(error, Error::LimitExceeded { argument: Argument::Value, .. }), "{error}");
+    assert_matches!(error, Error::LimitExceeded { argument: Argument::Value, .. });
 }
 
 /// Makes operations below `state/` fail.

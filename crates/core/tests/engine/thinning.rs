@@ -121,7 +121,7 @@ fn share_left(others: usize, with_ids: bool) -> f64 {
             delete_derived(directory.path());
         }
         let store = open();
-        assert!(all(&store).unwrap() == events);
+        assert!(all(&store).unwrap() == events, "the events differ");
         assert!(previous_links(&store) == links, "whole links stay before what is left");
         for place in &places {
             assert_eq!(store.source().checkpoint(place.position).unwrap(), *place);
@@ -262,13 +262,13 @@ fn what_has_begun_goes_on_when_the_file_at_its_end_was_joined() {
         let mut verification = other.verify(None).unwrap();
         let reading = other.read(ReadSpec::new(Subject::All)).unwrap();
         let first = Batch::new(reading.next().unwrap().unwrap()).events(&other.source()).unwrap();
-        assert!(!first.is_empty());
+        assert_ne!(first, []);
         delete(&store, &format!("gone:{nth}"));
         compact(&store);
         while reading.next().unwrap().is_some() {}
         let report = std::iter::repeat_with(|| verification.step().unwrap()).flatten().next();
         assert_eq!(report.unwrap().damage, []);
-        assert!(other.damage().is_empty());
+        assert_eq!(other.damage(), []);
     }
 }
 

@@ -115,7 +115,7 @@ fn an_unreadable_tail_is_never_taken_for_torn() {
     let used = used_length(&files[&segment(1)]) as u64 - 1;
     let fs = with_bad_page(&files, &segment(1), used - used % PAGE);
     let store = open(&fs).unwrap();
-    assert!(!store.damage().is_empty());
+    assert_ne!(store.damage(), []);
     drop(store);
     check_repair(&fs, &events);
 }

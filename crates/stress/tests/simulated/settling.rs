@@ -104,7 +104,7 @@ fn the_active_segment_is_settled_even_if_an_earlier_one_is_damaged() {
         file.write_at(&[0xff; 64], 0).unwrap();
         file.sync().unwrap();
         let (shown, store) = shown_and_left(&disk);
-        assert!(!store.damage().is_empty());
+        assert_ne!(store.damage(), []);
         let last = store.event(shown - 1).unwrap();
         assert!(last.is_some(), "the last event is gone, cut at {}", cut.at);
     };

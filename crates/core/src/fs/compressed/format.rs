@@ -89,7 +89,7 @@ impl SeekTable {
         let mut rows = vec![0; rows_len as usize];
         read_exact_at(file, &mut rows, table_at + HEADER_LEN)?;
         let (mut offsets, mut end) = (vec![0], 0);
-        for row in rows.chunks_exact(ROW_LEN) {
+        for row in rows.as_chunks::<ROW_LEN>().0 {
             let size = u32_at(row, 0) as usize;
             if size > FRAME_MAX {
                 return Ok(None);

@@ -157,7 +157,7 @@ pub(crate) fn head(file: &KeyFile, hash: [u64; 2]) -> Result<Option<EntityHead>>
         file,
         file.find(high, |[_, other, position, version, link @ ..]: [u64; 8]| {
             let link = Some(hash_of(link)).filter(|link| *link != GENESIS);
-            found = Some(EntityHead { version, position, link }).filter(|_| other == low);
+            found = (other == low).then_some(EntityHead { version, position, link });
             found.is_some()
         }),
     )?;

@@ -245,8 +245,8 @@ impl Fragment {
         let positioned = self.records.iter().enumerate();
         let positioned =
             positioned.filter_map(|(nth, piece)| Some((nth, piece.position?, clock(piece)?)));
-        for pair in positioned.collect::<Vec<_>>().windows(2) {
-            let &[(first, from, start), (last, to, end)] = pair else { continue };
+        let positioned: Vec<_> = positioned.collect();
+        for &[(first, from, start), (last, to, end)] in positioned.array_windows() {
             if to.checked_sub(from) != end.checked_sub(start) {
                 continue;
             }

@@ -207,7 +207,7 @@ fn solve(
     candidates: Option<&Candidates>,
 ) -> std::result::Result<Solution, usize> {
     let options = references(record).enumerate().map(|(nth, reference)| {
-        let unknown = || candidates.map(|all| all.of(nth)).unwrap_or_default();
+        let unknown = || candidates.map_or_default(|all| all.of(nth));
         survey.source.text(reference).map_or_else(unknown, |text| vec![text])
     });
     let options: Vec<Vec<&str>> = options.collect();

@@ -235,7 +235,7 @@ fn the_end_of_a_segment_that_is_not_the_last_is_never_cut() {
     bytes[used - 150..used].fill(9);
     let before = bytes.clone();
     let (store, fs) = open(&files).unwrap();
-    assert!(!store.damage().is_empty());
+    assert_ne!(store.damage(), []);
     let mut after = Files::new();
     snapshot(&*fs, &root(), &mut after);
     assert!(after[&path] == before, "nothing was changed");

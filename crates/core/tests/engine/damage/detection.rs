@@ -123,7 +123,7 @@ fn head_may_be_lost_or_damaged() {
         flipped.get_mut(&head).unwrap()[at] ^= 1;
         let (store, _) = open(&flipped).unwrap();
         assert_eq!(common::all(&store).unwrap(), events);
-        assert!(store.damage().is_empty());
+        assert_eq!(store.damage(), []);
     }
     let mut without = files;
     without.remove(&head);
@@ -206,7 +206,7 @@ fn a_position_that_cannot_be_is_not_believed() {
     let crc = crc32fast::hash(&bytes[..92]);
     bytes[92..96].copy_from_slice(&crc.to_le_bytes());
     let (store, _) = open(&hostile).unwrap();
-    assert!(!store.damage().is_empty());
+    assert_ne!(store.damage(), []);
     assert_eq!(store.event(3).unwrap().map(|batch| Batch::new(batch).len()), Some(1));
 }
 

@@ -5,6 +5,7 @@ mod crashes;
 mod detection;
 mod reads;
 
+use std::assert_matches;
 use std::path::Path;
 
 use tetralog_core::{Batch, BatchEvent, Error, ReadSpec, Store, Subject};
@@ -28,7 +29,7 @@ fn check(store: &Store, events: &[BatchEvent], what: &str) {
             }
             Ok(None) => break,
             Err(Error::Corrupt { damage }) => {
-                assert!(!damage.is_empty());
+                assert_ne!(damage, []);
                 complete = false;
                 break;
             }
@@ -71,7 +72,7 @@ fn flip_and_check(files: &Files, events: &[BatchEvent], path: &Path, at: usize, 
             }
         }
         Err(error) => {
-            assert!(matches!(error.code(), "ERR_FORMAT" | "ERR_CORRUPT"), "{what}: {error}");
+            assert_matches!(error.code(), "ERR_FORMAT" | "ERR_CORRUPT", "{what}: {error}");
         }
     }
 }

@@ -4,6 +4,7 @@
 mod plan;
 mod reference;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -180,7 +181,7 @@ fn run(ops: &[Op], stored: Stored, protected: Protected) {
                         .unwrap();
                 }
                 store = open(&directory, &mut keys);
-                assert!(store.damage().is_empty());
+                assert_eq!(store.damage(), []);
                 check_all(&store, &model);
             }
             Op::Crash if on_disk => {
@@ -322,7 +323,7 @@ fn check_cached_latest(store: &Store, entity: &str, wanted: Option<&Known>) {
         memory
     };
     let by_position = |one: &Known| written(&|memory| store.put_event(one.position, memory, 0));
-    let wanted = wanted.map(by_position).unwrap_or_default();
+    let wanted = wanted.map_or_default(by_position);
     for _ in 0..2 {
         assert!(written(&|memory| store.put_latest(entity, memory, 0)) == wanted, "{entity}");
     }
@@ -411,7 +412,7 @@ fn do_append(
         }
     });
     if !holds {
-        assert!(matches!(result, Err(Error::WrongExpectedVersion { .. })), "{result:?}");
+        assert_matches!(result, Err(Error::WrongExpectedVersion { .. }));
         return;
     }
     let newest = model.events.last().map(|event| event.position);
@@ -482,7 +483,7 @@ fn do_delete(store: &Store, model: &mut Model, ask: &Ask, only: Option<usize>, u
     let as_of = up_to.map(|position| position.min(end.saturating_sub(1)) + 1).filter(|_| end > 0);
     let result = delete(store, ReadSpec { as_of, ..ReadSpec::new(subject) }, &Removal::Delete);
     if name.is_none() && ask.filter() == tetralog_core::Filter::default() {
-        assert!(matches!(result, Err(Error::InvalidArgument { .. })), "{result:?}");
+        assert_matches!(result, Err(Error::InvalidArgument { .. }));
         return;
     }
     let matches = |event: &Known| {
@@ -497,7 +498,7 @@ fn do_redact(store: &Store, model: &mut Model, ask: &Ask, members: &[usize]) {
     let names = members.iter().map(|name| Field::Member(member(*name))).collect();
     let result = delete(store, spec, &Removal::Redact(names));
     if ask.filter() == tetralog_core::Filter::default() {
-        assert!(matches!(result, Err(Error::InvalidArgument { .. })), "{result:?}");
+        assert_matches!(result, Err(Error::InvalidArgument { .. }));
         return;
     }
     let stored = model.events.clone();

@@ -1,5 +1,6 @@
 //! Forgeries of more than a byte, and forgeries under a store that is open.
 
+use std::assert_matches;
 use std::path::Path;
 
 use tetralog_core::fs::{Fs, MemoryFs, OpenMode};
@@ -169,7 +170,7 @@ fn files_without_macs_do_not_pass_for_those_of_a_protected_store() {
             match open(&mixed, options) {
                 Ok((store, _)) => assert_eq!(lies(&store, &truth), [""; 0], "{}", path.display()),
                 Err(error) => {
-                    assert!(matches!(error, Error::Corrupt { .. }), "{}: {error}", path.display());
+                    assert_matches!(error, Error::Corrupt { .. }, "{}: {error}", path.display());
                 }
             }
         }
@@ -198,7 +199,7 @@ fn a_forged_index_is_built_again() {
     let (store, _) =
         open(&forged(&files, index, find(bytes, "paid"), Recomputed::Pieces), keyed(&[1])).unwrap();
     assert_eq!(whole_answers(&store), truth(&files, keyed(&[1])));
-    assert!(store.damage().is_empty());
+    assert_eq!(store.damage(), []);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Keys that fit and keys that do not, rotation, and what a protected store does like any other.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -113,7 +114,7 @@ fn a_compaction_cuts_no_link() {
             assert_eq!(store.links(start..end).unwrap(), links[start as usize..end as usize]);
         }
     }
-    assert!(matches!(store.links(0..8), Err(Error::PositionAhead { position: 7, .. })));
+    assert_matches!(store.links(0..8), Err(Error::PositionAhead { position: 7, .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Disks that fail or are full: nothing is acknowledged that may be lost, and nothing is harmed.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +32,7 @@ fn a_failed_sync_poisons_the_store_and_nothing_is_acknowledged_after_it() {
     assert_eq!(store.close().unwrap_err().code(), "ERR_POISONED");
     let store = Store::open_with(inner, Arc::new(SystemHost), "/store".into(), small()).unwrap();
     assert!(store.damage().is_empty(), "{:?}", store.damage());
-    assert!(!all(&store).unwrap().is_empty());
+    assert_ne!(all(&store).unwrap(), []);
     append(&store, &[event("a", "f", b"4")]).unwrap();
     assert!(verify(&store).ok);
 }
@@ -176,7 +177,7 @@ fn where_no_index_can_be_written_memory_stays_bounded_and_appends_go_on_once_the
             Err(error) => refused = Some(error),
         }
     }
-    assert!(matches!(refused, Some(Error::DiskFull { .. })), "{refused:?}");
+    assert_matches!(refused, Some(Error::DiskFull { .. }));
     assert_eq!(store.probe_writer().unwrap_err().code(), "ERR_DISK_FULL");
     assert!((80..160).contains(&appended), "{appended} were kept in memory");
     assert_eq!(all(&store).unwrap().len(), appended);
