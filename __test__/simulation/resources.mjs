@@ -1,8 +1,12 @@
 // What a process holds of the machine. Only Linux tells.
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+
+// The thread pool of Node.js starts at its first use, and must not be taken for threads that a store has left.
+await stat('.')
 
 setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc')
