@@ -26,6 +26,11 @@ const reading = (weight, run) => ({
 })
 
 const withoutVersions = (events) => events.map(({ version: _, ...event }) => event)
+/** An import marks the copy of a redacted event with a tag. */
+const withoutRedactedTag = (event) => ({
+  ...event,
+  tags: event.tags.filter((tag) => tag !== '$redacted'),
+})
 const positionsOf = (events) => events.map(({ position }) => position)
 
 export const READINGS = {
@@ -158,9 +163,14 @@ export const READINGS = {
     assertNoPlaintextInFile(file)
     await using(await Store.memory({ encryption: lane.encryption }), async (copy) => {
       await copy.import(file, { format })
-      const found = await readEvents(copy, lane.name)
+      const found = (await readEvents(copy, lane.name)).map(withoutRedactedTag)
       const events = expectedEvents(state, found, state.erased)
       assert.deepEqual(withoutVersions(found), withoutVersions(events))
+      const copies = new Map((await copy.all().toArray()).map((one) => [one.id, one.redacted]))
+      for await (const { id, redacted } of lane.store.query({
+        entity: { prefix: `${lane.name}/` },
+      }))
+        if (copies.has(id)) assert.equal(copies.get(id), redacted, `whether ${id} is redacted`)
     })
     assert.equal((await lane.store.import(file, { format })).events, 0, 'all are stored already')
     rmSync(file)
