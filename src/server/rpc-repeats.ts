@@ -7,7 +7,7 @@ import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { duplicateOutcome, hasError, Outcomes } from '../log/append/receipt.js'
 import { sentEventOf } from '../log/append/repeated-payload.js'
 import { isIdConflict, Repeats } from '../log/append/repeats.js'
-import { readEvents } from '../log/read/by-position.js'
+import { readAppended } from '../log/read/by-position.js'
 import type { Session } from '../log/read/session.js'
 import { eventBounds } from '../native/binding.js'
 
@@ -30,8 +30,7 @@ export function withRepeats(
       sentEventOf(event, output[index]?.payload),
     )
     const receipt = await repeats.review(sent, error)
-    const positions = sent.map((_, index) => receipt.position + index)
-    const stored = await readEvents(session, positions, false)
+    const stored = await readAppended(session, receipt, false)
     const versions = stored.flatMap((event) => event?.version ?? [])
     return versions.length === sent.length
       ? duplicateOutcome(sequence, receipt.position, versions)

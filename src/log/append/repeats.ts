@@ -7,7 +7,7 @@ import { wait } from '../../base/platform.js'
 import { withCallerStack } from '../../base/rejection.js'
 import type { Receipt, RecordedEvent } from '../../types/index.js'
 import { attachKeys } from '../personal/read/event-keys.js'
-import { readEvents } from '../read/by-position.js'
+import { readAppended } from '../read/by-position.js'
 import type { Session } from '../read/session.js'
 import type { PayloadSchemas } from './payload-schemas.js'
 import type { Outcomes } from './receipt.js'
@@ -96,11 +96,11 @@ export class Repeats {
 
   async #review(sent: readonly SentEvent[], verdict: RepeatVerdict): Promise<Receipt> {
     const session = this.#session
-    const positions = positionsOf(receiptIn(verdict))
+    const receipt = receiptIn(verdict)
     // Clear events need no vault.
-    let stored = await readEvents(session, positions, false)
+    let stored = await readAppended(session, receipt, false)
     if (session.keys !== undefined && stored.some((event) => event?.subject !== undefined))
-      stored = await readEvents(session, positions)
+      stored = await readAppended(session, receipt)
     return runSteps(judge(sent, stored, verdict, comparerOf(session, this.#schemas)))
   }
 
