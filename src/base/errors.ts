@@ -1,7 +1,9 @@
 // Creates the package's errors, and converts the engine's errors into them. Messages that several modules need are kept
 // here, so that each situation is described in one way. A message says what happened and what to do about it.
+
 import process from 'node:process'
 import { inspect } from 'node:util'
+import { isNativeError } from 'node:util/types'
 import type {
   BucketReason,
   Damage,
@@ -98,7 +100,7 @@ export function upcastFailed(
   if (cause instanceof CodedError && cause.code === 'ERR_PAYLOAD_DECODE') {
     return cause as unknown as TetralogError
   }
-  const reason = Error.isError(cause) ? cause.message : inspect(cause, { depth: 0 })
+  const reason = isNativeError(cause) ? cause.message : inspect(cause, { depth: 0 })
   return coded(
     'ERR_UPCAST',
     `upcast() threw for the event at position ${position}, version ${version} of '${entity}': ${reason}`,
@@ -523,7 +525,7 @@ export const onCorruption = new Set<() => void>()
 
 /** Converts an error of the engine into a TetralogError. Other errors are returned unchanged. */
 export function fromNative(error: unknown): unknown {
-  if (!Error.isError(error) || error instanceof CodedError) return error
+  if (!isNativeError(error) || error instanceof CodedError) return error
   const native = parseNative(error.message)
   if (native !== undefined) return fromDetails(native)
   return (error as { code?: unknown }).code === PANIC_CODE ? panicked(error) : error

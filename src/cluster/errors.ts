@@ -1,4 +1,5 @@
 // The errors of a node and its journal. Each message names the journal, and says what to do.
+import { isNativeError } from 'node:util/types'
 import { messageOf } from '../base/describe.js'
 import { CodedError, hasCode, keyError, type TetralogError } from '../base/errors.js'
 import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
@@ -22,7 +23,7 @@ function journalError(reason: JournalReason, message: string, item?: number): Jo
 
 /** `cause` is the error that a journal call threw, or a description of why its result is unusable. */
 export function unavailable(journal: Journal, cause: unknown): JournalError {
-  const code = Error.isError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
+  const code = isNativeError(cause) ? (cause as NodeJS.ErrnoException).code : undefined
   const why = String(messageOf(cause) || code || 'the call failed').replace(/\.$/, '')
   const outage = `${nameOf(journal)} is unavailable: ${why}.`
   // The journal's own advice is better than any that a caller could add.

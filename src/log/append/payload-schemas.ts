@@ -3,6 +3,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
+import { isNativeError } from 'node:util/types'
 import { describe, isRecord, messageOf } from '../../base/describe.js'
 import {
   CodedError,
@@ -270,7 +271,7 @@ function schemaFailed(argument: string, error: unknown, isEncrypted: boolean): E
   if (error instanceof CodedError) return error
   if (isEncrypted)
     return invalidArgument(argument, `made its schema throw: ${withheld(error).slice(0, -1)}`)
-  const reason = Error.isError(error) ? error.message : 'see the cause'
+  const reason = isNativeError(error) ? error.message : 'see the cause'
   return invalidArgument(argument, `made its schema throw: ${reason}`, undefined, { cause: error })
 }
 

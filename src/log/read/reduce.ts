@@ -1,5 +1,6 @@
 // Applies the items of a read to a state, for `reduce()` and for folds.
 
+import { isNativeError } from 'node:util/types'
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
 import { syncResult } from '../../base/validate/options.js'
@@ -27,7 +28,7 @@ const NOTE = /\n {4}while applying the event at position .*/
 function nameEvent(error: unknown, event: Partial<RecordedEvent> | undefined): void {
   if (typeof event?.position !== 'number' || typeof event.entity !== 'string') return
   const note = `while applying the event at position ${event.position} (entity ${describe(event.entity)}, fact ${describe(event.fact)})`
-  if (!Error.isError(error) || typeof error.stack !== 'string') return
+  if (!isNativeError(error) || typeof error.stack !== 'string') return
   const stack = error.stack.replace(NOTE, '')
   const frames = stack.includes('\n    at ') ? stack.indexOf('\n    at ') : stack.length
   Reflect.set(error, 'stack', `${stack.slice(0, frames)}\n    ${note}${stack.slice(frames)}`)

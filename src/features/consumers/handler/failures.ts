@@ -1,6 +1,7 @@
 // Classifies what a handler has thrown, and reports it to the listeners `onRetry`, `onParked` and `onPaused`.
 
 import { inspect } from 'node:util'
+import { isNativeError } from 'node:util/types'
 import { reasonOf } from '../../../base/causes.js'
 import { framesOf } from '../../../base/describe.js'
 import { hasCode } from '../../../base/errors.js'
@@ -96,7 +97,7 @@ export class FailureReports {
     // Warnings end up in logs, which `erase()` cannot reach.
     const isPrivate = use !== undefined
     const text = isPrivate ? `${withheld(error)} ${HOW_TO_READ}` : textOf(error)
-    const stack = Error.isError(error) ? (error.stack ?? '') : ''
+    const stack = isNativeError(error) ? (error.stack ?? '') : ''
     warn(
       'TETRALOG_HANDLER_FAILED',
       `The handler of the consumer '${this.#name}' failed for the event at position ${event.position}: ${text.replace(/[^.!?]$/, '$&.')} ` +

@@ -1,6 +1,7 @@
 // Validates the arguments of pull consumers. The writer validates them again with the `check…` functions, because its
 // calls may come from any client.
 
+import { isNativeError } from 'node:util/types'
 import { crc32 } from 'node:zlib'
 import { describe } from '../../../base/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../../../base/errors.js'
@@ -215,7 +216,7 @@ export function entriesOf(
 ): Map<number | string, SettlementEntry> {
   const given = readFields(settlement, 'settlement', [...SETTLEMENT_LISTS, 'error', 'retryAt'])
   const { retryAt } = given
-  const thrown = Error.isError(given.error) ? given.error : undefined
+  const thrown = isNativeError(given.error) ? given.error : undefined
   const error = thrown ? textOf(thrown) : settlementError(given.error)
   if (retryAt !== undefined && given.release === undefined)
     throw invalidArgument(
