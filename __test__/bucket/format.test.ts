@@ -13,6 +13,7 @@ import {
 } from '../../src/bucket/format.js'
 import { cases, SCALE } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { FolderBucket, objectsOfFixture } from './backups.js'
 
 const OBJECTS = objectsOfFixture('bucket-1')
@@ -79,6 +80,8 @@ function expectRefusal(error: unknown): void {
 }
 
 test('each point of a bucket of format 1 is restored, and a store goes on from it', async () => {
+  // The fixture's last restore point is older than the time for which points are kept.
+  allowWarnings('CLOCK_OFF')
   const bucket = bucketWith()
   for (const [asOf, point] of POINTS.entries())
     expect(await pointOf(await bucket.restored({ asOf }))).toEqual(point)

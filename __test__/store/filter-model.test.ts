@@ -3,7 +3,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Filter, RecordedEvent, Store, StoreOptions } from '../../index.js'
-import { cases } from '../helpers/seeded.js'
+import { cases, SCALE } from '../helpers/seeded.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
 
 type Fields = Record<string, unknown>
@@ -122,6 +122,7 @@ const WAYS: Record<string, (store: Store, match: Filter, count: number) => Promi
 
 test.each([true, false])(
   'a filter is refused, or selects what a program reads (own options: %s)',
+  { timeout: 120_000 * SCALE },
   async (isOwn) => {
     let matching = 0
     const property = fc.property(

@@ -103,7 +103,11 @@ test('so does a SQL projection', async () => {
   await redactAndCompact(store)
   released.resolve()
   await failed.promise
-  expect((await store.consumers.get(projection.consumer))?.error).not.toContain(EMAIL)
+  const error = await vi.waitUntil(
+    async () => (await store.consumers.get(projection.consumer))?.error,
+    10_000,
+  )
+  expect(error).not.toContain(EMAIL)
   await projection.close()
   database.close()
   expect(filesWith(folder, EMAIL)).toEqual([])

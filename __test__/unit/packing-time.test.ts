@@ -5,7 +5,10 @@ import { AppendQueue } from '../../src/log/append/append-queue.js'
 import { FakeNative } from '../helpers/fake-native.js'
 import { readSubmission } from '../helpers/packed.js'
 
-vi.mock('../../src/base/platform.js', { spy: true })
+vi.mock('../../src/base/platform.js', async (importOriginal) => {
+  const platform = await importOriginal<{ now: typeof now }>()
+  return { ...platform, now: vi.fn(platform.now) }
+})
 
 const tick = () => new Promise((resolve) => setImmediate(resolve))
 

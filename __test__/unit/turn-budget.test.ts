@@ -3,7 +3,10 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { TurnBudget } from '../../src/base/loop/turn-budget.js'
 import { now } from '../../src/base/platform.js'
 
-vi.mock('../../src/base/platform.js', { spy: true })
+vi.mock('../../src/base/platform.js', async (importOriginal) => {
+  const platform = await importOriginal<{ now: typeof now }>()
+  return { ...platform, now: vi.fn(platform.now) }
+})
 
 describe('the time budget of a turn', () => {
   let clock = 0
