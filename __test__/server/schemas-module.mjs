@@ -8,7 +8,12 @@ export default {
   noted: z.string().default('nothing'),
   doubled: z.number().transform((value) => value * 2),
   checked: z.number().refine((value) => value > 0),
-  parsed: z.string().refine((text) => Promise.resolve(text).then((json) => JSON.parse(json))),
+  // Before version 4.7, zod itself drops the first promise of an asynchronous check.
+  parsed: z.string().refine((text) => {
+    const check = () => Promise.resolve(text).then((json) => JSON.parse(json))
+    void check()
+    return check()
+  }),
   registered: z.object({ name: z.string() }),
 }
 

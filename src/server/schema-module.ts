@@ -17,8 +17,8 @@ import { checkRenames } from '../log/read/renames.js'
 const LOADING_MS = 30_000
 
 /**
- * Keeps a schema from ending this thread. An asynchronous check of zod shows only when a payload reaches it, and zod then drops
- * its promise, so a check that throws is an unhandled rejection.
+ * Keeps a schema from ending this thread. An asynchronous check of zod shows only when a payload reaches it, and before
+ * version 4.7 zod then drops its promise, so a check that throws is an unhandled rejection.
  */
 export function surviveRejections(): void {
   process.on('unhandledRejection', (error) => {
