@@ -127,8 +127,8 @@ test.runIf(process.platform === 'linux')(
   'memory goes back after a burst of readers',
   { timeout: 2 * DEADLINE_MS },
   async () => {
-    // V8's young generation would otherwise grow by up to 32 MiB, which are not the store's.
-    const flags = ['--expose-gc', '--max-semi-space-size=1']
+    // V8's young generation would otherwise grow by up to 32 MiB, and it would keep freed pages for some seconds.
+    const flags = ['--expose-gc', '--max-semi-space-size=1', '--memory-pool-timeout=0']
     const ended = await run(BURST, [temporaryFolder()], flags, DEADLINE_MS)
     expect(ended).toMatchObject({ code: 0, stderr: '' })
     const { before, most, after } = JSON.parse(ended.stdout) as Record<
