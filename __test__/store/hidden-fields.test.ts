@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { Filter, RecordedEvent, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { releases } from '../helpers/encryption.js'
-import { positions, testWithFiles } from '../helpers/stores.js'
+import { positions, testOfWriter, testWithFiles } from '../helpers/stores.js'
 
 const fact = 'noted'
 const note = (payload: object, except?: string[]) => ({
@@ -99,7 +99,7 @@ describe('a field that the option encrypt has hidden', () => {
     await expectRefusedEverywhere(store, { fact, payload: { topic: 't' } })
   })
 
-  testWithFiles('is found in a store that has no record of it', async () => {
+  testOfWriter('is found in a store that has no record of it', async () => {
     const open = await releases()
     const old = await open({})
     await old.append([note({ email: 'a', topic: 't' }, ['topic']), note({ email: 'b' }, ['topic'])])
