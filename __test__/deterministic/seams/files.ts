@@ -21,6 +21,8 @@ export const rename = inStep('rename', fs.renameSync)
 export const rm = inStep('rm', fs.rmSync)
 export const rmdir = inStep('rmdir', fs.rmdirSync)
 export const stat = inStep('stat', fs.statSync)
+/** The real figure would differ from run to run. */
+export const statfs = inStep('statfs', () => ({ bavail: 2 ** 20, bsize: 4096 }))
 export const unlink = inStep('unlink', fs.unlinkSync)
 export const writeFile = inStep('writeFile', fs.writeFileSync)
 
