@@ -204,6 +204,17 @@ test('a new clear field of a fact with many events is checked in the background'
   expect(await store.load(counter, [match])).toMatchObject({ state: 1 })
 })
 
+test('a release that first starts after a rename finds the values under the new name', async () => {
+  const open = await releases()
+  const renamed = declared({ searchable: ['nick'], formerly: { nick: 'handle' } })
+  await (await open(renamed)).append({ ...ADA, payload: { nick: 'ada' } })
+  const older = await open(SEARCHABLE)
+  await expect(older.append(OTHER, { unless: { match } })).rejects.toMatchObject(FAILED)
+  await older.append({ ...ADA, entity: 'user:3', payload: { handle: 'bob' } })
+  const found = (await open(renamed)).query({ fact, payload: { nick: ['ada', 'bob'] } })
+  expect(await found.count()).toBe(2)
+})
+
 test('a searchable field that was never stored can become clear', async () => {
   const open = await releases()
   await (await open(SEARCHABLE)).append(OTHER)

@@ -16,7 +16,12 @@ export async function recordConversions(store: StoreContext): Promise<void> {
   await keepTrying(
     store,
     'The store has not recorded the options formerly and upcast, so other processes may miss events. It will try again:',
-    () => writer.call(RECORD_CONVERSIONS, given),
+    async () => {
+      // Other processes could not search a renamed personal field if they knew its new name only from this record.
+      if (!queue.declarations.isRecorded)
+        throw new Error('The declaration of personal data has to be recorded first.')
+      await writer.call(RECORD_CONVERSIONS, given)
+    },
   )
 }
 

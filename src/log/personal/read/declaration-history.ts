@@ -428,15 +428,21 @@ export class DeclarationHistory {
   }
 
   /**
-   * Adds the former names that other versions have declared, except names that `declared` uses for fields of its own.
+   * Adds the former names that other versions have declared, except names that `declared` uses for fields of its own. If an
+   * earlier version has renamed one of its searchable fields, it also adds that new name, which stored events have.
    */
   withKnownNames(fact: string, declared: DeclaredFact): DeclaredFact {
     const known = new Map(
       [...this.versionsOf(fact), declared].flatMap(({ formerly = {} }) => Object.entries(formerly)),
     )
     const listed = listedFields(declared)
+    const index = this.#indexOf(fact, declared)
+    const earlier = this.versionsOf(fact).slice(0, index < 0 ? undefined : index)
     const entries = listed.flatMap((field) => {
       const names = new Set([field, ...formerNames(declared, field)])
+      for (const one of declared.searchable.includes(field) ? earlier : [])
+        for (const name of one.searchable)
+          if (known.get(name)?.includes(field) && !listed.includes(name)) names.add(name)
       // The loop also visits the names that it adds to the set, so it follows a series of renames.
       for (const name of names)
         for (const former of known.get(name) ?? []) if (!listed.includes(former)) names.add(former)
