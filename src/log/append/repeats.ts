@@ -136,6 +136,9 @@ function* judge(
       if (conflict !== undefined && index >= conflict.index) throw conflict
       continue
     }
+    // The writer has compared clear events, and only it knows what a server's schema has filled in.
+    const isClear = stored.subject === undefined && one.subject === undefined
+    if (isClear && index < (conflict?.index ?? sent.length)) continue
     const isSameFact = stored.fact === one.fact
     if (isSameFact && (yield* isSamePayload(one, stored, comparer))) continue
     if (index === conflict?.index) throw conflict
