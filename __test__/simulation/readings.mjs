@@ -100,7 +100,8 @@ export const READINGS = {
     const subject = lane.pick(state.events.flatMap((event) => subjectOf(event) ?? []))
     if (subject === undefined) return
     const found = await exportOf(lane.store, subject)
-    const own = state.events.filter((event) => subjectOf(event) === subject)
+    // The record of an erasure is in the subject's own entity, which the export includes.
+    const own = state.events.filter((event) => (subjectOf(event) ?? event.entity) === subject)
     const essence = ({ entity, fact, tags = [], payload }) => ({ entity, fact, tags, payload })
     assert.deepEqual(found.map(essence), withoutErased(own, state.erased).map(essence))
   }),
