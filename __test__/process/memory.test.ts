@@ -161,6 +161,23 @@ const ERRORS = `
   console.log(errors.map((weak) => weak.deref()?.name).join())
 `
 
+test('the error of a failing task does not keep the objects that threw it', async () => {
+  const program = `
+    import { Task } from './dist/src/base/loop/task.js'
+    class State { fail(cause) { return new Error('It fails.', { cause }) } }
+    const task = new Task({ backoff: [1, 1] })
+    function fail() {
+      const [outer, inner] = [new State(), new State()]
+      task.failed(outer.fail(inner.fail()))
+      return [new WeakRef(outer), new WeakRef(inner)]
+    }
+    const states = fail()
+    await new Promise((done) => setTimeout(done, 10))
+    gc()
+    console.log(task.problem.failures, states.filter((weak) => weak.deref()).length)`
+  expect(await run(program, [], ['--expose-gc'])).toMatchObject({ stderr: '', stdout: '1 0\n' })
+})
+
 test('neither the reason of an abort nor the error of the last append outlives its store', async () => {
   const ended = await run(ERRORS, [temporaryFolder()], ['--expose-gc'])
   expect(ended).toMatchObject({ stderr: '', stdout: ',\n' })

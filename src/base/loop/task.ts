@@ -1,11 +1,14 @@
 // The one kind of background work. A task repeats a step until it is stopped. A step that fails is repeated after a
 // backoff, and meanwhile the task's `problem` and a condition say what it is waiting for, and since when.
+import { isNativeError } from 'node:util/types'
 import type { Conditions } from '../conditions.js'
 import { messageOf } from '../describe.js'
 import { CodedError, fromNative, hasCode, isBucketUnavailable, isUnreachable } from '../errors.js'
 import { random, type Weak, weakRef } from '../platform.js'
 import { TIMEOUTS } from '../timeouts.js'
 import { systemTime, type Time, type Timer } from './time.js'
+
+const MAX_CAUSES = 8
 
 /** The first and the longest pause after a failure, in milliseconds. */
 export type Backoff = readonly [first: number, longest: number]
@@ -41,6 +44,18 @@ interface Waiting {
 export const longWait = (text: string): Waiting => ({ text, afterMs: TIMEOUTS.longWait })
 
 const waitedSince = (time: number): string => `It has waited since ${new Date(time).toISOString()}.`
+
+/**
+ * Until its stack is read, an error keeps the receivers of its calls. Those may have events, which keep the files that a
+ * compaction has removed.
+ */
+function releaseFrames(error: unknown): void {
+  for (let one = error, depth = 0; isNativeError(one) && depth < MAX_CAUSES; depth++) {
+    Reflect.get(one, 'stack')
+    // A getter of the program's might throw.
+    one = Object.getOwnPropertyDescriptor(one, 'cause')?.value
+  }
+}
 
 export interface TaskSettings {
   /** The store's clock. Leave it out if the task waits for the world outside, which a fake clock does not move. */
@@ -142,6 +157,7 @@ export class Task {
   failed(thrown: unknown): number {
     const [error, at] = [fromNative(thrown), this.#time.now()]
     const { since = at, failures = 0 } = this.problem ?? {}
+    releaseFrames(error)
     this.problem = { error, since, failures: failures + 1 }
     const { listedIn, waiting: { afterMs = 0 } = {} } = this.#settings
     if (listedIn !== undefined && !this.isStopped) {
