@@ -1,4 +1,4 @@
-// A client's retry is compared with its stored events, whatever its token, and whoever has the schemas.
+// A client's retry is compared with its stored events, also with a limited token or with schemas on either side.
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { type StoreOptions, uuidFrom } from '../../index.js'
