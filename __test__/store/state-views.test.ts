@@ -151,6 +151,86 @@ test('an instance keeps its methods and private fields', async () => {
   refusedArgument(() => view.all().pop(), 'state')
 })
 
+describe("a method cannot change a projection's state", () => {
+  test('through ordinary fields, or by changing its argument', async () => {
+    class Account {
+      cents = 5
+      history = [1, 2]
+      pay(): void {
+        this.cents--
+      }
+      undo(): void {
+        this.history.pop()
+      }
+      addTo(other: Account): void {
+        other.cents += this.cents
+      }
+      doubled(): number[] {
+        return this.history.map((one) => one * 2)
+      }
+    }
+    const view = await viewOf(() => new Account())
+    for (const change of [() => view.pay(), () => view.undo(), () => view.addTo(view)])
+      refusedArgument(change, 'state')
+    expect([view.cents, view.doubled().reverse()]).toEqual([5, [4, 2]])
+  })
+
+  test('through private fields, a bound function or a built-in base class', async () => {
+    class Hidden {
+      #rows = [{ cents: 5 }]
+      add(): void {
+        this.#rows.push({ cents: 1 })
+      }
+      toJSON(): unknown {
+        return this.#rows
+      }
+      *[Symbol.iterator]() {
+        yield* this.#rows
+      }
+    }
+    class Bound {
+      cents = 5
+      pay = () => this.cents--
+    }
+    class Registry extends Map<string, number> {
+      reset(): void {
+        super.clear()
+      }
+    }
+    const view = await viewOf(() => ({
+      hidden: new Hidden(),
+      bound: new Bound(),
+      registry: new Registry([['a', 1]]),
+      url: new URL('https://example.org/a'),
+    }))
+    for (const change of [view.hidden.add, view.bound.pay, view.registry.reset])
+      expect(change).toThrow('make it a getter')
+    for (const row of view.hidden) refusedArgument(() => row.cents--, 'state')
+    view.url.searchParams.set('b', '1')
+    expect([JSON.stringify(view.hidden), view.bound.cents, view.registry.size]).toEqual([
+      '[{"cents":5}]',
+      5,
+      1,
+    ])
+    expect(view.url.search).toBe('')
+  })
+
+  test('but that of a frozen instance may use private fields', async () => {
+    class Money {
+      readonly #cents: number
+      constructor(cents: number) {
+        this.#cents = cents
+        Object.freeze(this)
+      }
+      isMoreThan(other: Money): boolean {
+        return this.#cents > other.#cents
+      }
+    }
+    const view = await viewOf(() => ({ high: new Money(2), low: new Money(1) }))
+    expect(view.high.isMoreThan(view.low)).toBe(true)
+  })
+})
+
 test('any state reads, prints and copies like its view', async () => {
   const kinds = { withMap: true, withSet: true, withDate: true, withTypedArray: true }
   const jsonOf = (value: unknown) =>

@@ -3,7 +3,7 @@
 
 import { inspect } from 'node:util'
 import { isArrayBuffer, isDataView, isDate, isMap, isSet } from 'node:util/types'
-import { invalidArgument } from '../../base/coded-error.js'
+import { CodedError, invalidArgument } from '../../base/coded-error.js'
 import { isObject, kindOf } from '../../base/contents.js'
 import type { ReadonlyState, WritableState } from '../../types/index.js'
 import { isBuiltIn, isPlain } from './copying.js'
@@ -42,9 +42,10 @@ function isConstant(value: unknown): boolean {
   return constants.get(value) as boolean
 }
 
-/** Copies a date or binary data, whose methods do not work through a proxy. Returns undefined for anything else. */
+/** Copies a date, a URL or binary data, whose methods do not work through a proxy. Returns undefined for anything else. */
 function copyOfLeaf(value: object): object | undefined {
   if (isDate(value)) return new Date(value.getTime())
+  if (value instanceof URL) return new URL(value)
   if (Buffer.isBuffer(value)) return Buffer.from(value)
   if (isArrayBuffer(value)) return value.slice(0)
   if (isDataView(value))
@@ -72,7 +73,9 @@ export class StateViews {
     if (Array.isArray(value) || isRecord(value)) view = new View(this, value)
     else if (isDate(value) || ArrayBuffer.isView(value)) return undefined
     else if (isMap(value) || isSet(value)) view = new CollectionView(this, value)
-    else if (Object.keys(value).length > 0) view = new InstanceView(this, value)
+    else if (value instanceof URL) return undefined
+    else if (Object.keys(value).length > 0 || !isNative(value.constructor))
+      view = new InstanceView(this, value)
     else return undefined
     this.#views.set(value, view)
     handlers.set(view.proxy, view)
@@ -213,12 +216,62 @@ function shallowCopyOf(source: object): object {
   return Object.setPrototypeOf({ ...source }, Object.getPrototypeOf(source))
 }
 
-/** The handler for an instance of a class. Its methods run on the instance itself, because they may use private fields. */
+const textOf = (code: unknown): string =>
+  typeof code === 'function' ? Function.prototype.toString.call(code) : ''
+
+const isNative = (code: unknown): boolean => /\{\s*\[native code\]\s*\}$/.test(textOf(code))
+
+/** The methods that the language itself calls to read an object. */
+const READERS = new Set<PropertyKey>(['toJSON', 'toString', 'valueOf', Symbol.toPrimitive])
+
+/** Whether a function in a field has its own `this`, as an arrow function does. */
+const isBound = (method: Method): boolean =>
+  method.name.startsWith('bound ') || (!('prototype' in method) && /\bthis\b/.test(textOf(method)))
+
+/** Whether the methods of an instance use data that a proxy cannot reach: private fields, or those of a built-in class. */
+function hasHiddenData(instance: object): boolean {
+  for (let one = Object.getPrototypeOf(instance); one !== null; one = Object.getPrototypeOf(one)) {
+    const made: unknown = one.constructor
+    if (isNative(made) ? !isPlain(one) : /\.#|private(Field|Get|Set)/i.test(textOf(made)))
+      return true
+  }
+  return false
+}
+
+function refuseUnseen(key: PropertyKey): never {
+  throw invalidArgument(
+    'state',
+    `has a method ${String(key)}() that uses private fields or is bound to its instance, so it could change the projection's state unseen: make it a getter, or an ordinary method that uses ordinary fields. If the instance never changes, call Object.freeze(this) in its constructor`,
+  )
+}
+
+type Method = (...given: unknown[]) => unknown
+
+/**
+ * The handler for an instance of a class. Its methods run on the view, which refuses their changes. Its getters and
+ * conversions run on the instance itself, because they may use private fields or fill a cache.
+ */
 class InstanceView extends View {
   override get(_: object, key: PropertyKey): unknown {
     const member = (this.source as Members)[key]
     if (typeof member !== 'function' || key === 'constructor') return this.part(member)
-    return (...given: unknown[]) => this.part(member.apply(this.source, given.map(sourceOf)))
+    return (...given: unknown[]) => this.#call(key, member as Method, given)
+  }
+
+  #call(key: PropertyKey, method: Method, given: unknown[]): unknown {
+    const { source } = this
+    const onSource = () => method.apply(source, given.map(sourceOf))
+    if (key === Symbol.iterator) return parts(this, Iterator.from(onSource() as Iterator<unknown>))
+    const isField = Object.hasOwn(source, key)
+    if (READERS.has(key) || (!isField && isNative(method))) return this.part(onSource())
+    if (!isField || !isBound(method))
+      try {
+        return method.apply(this.proxy, given)
+      } catch (error) {
+        const isUnreachable = error instanceof TypeError && !(error instanceof CodedError)
+        if (!isUnreachable || !hasHiddenData(source)) throw error
+      }
+    return Object.isFrozen(source) ? this.part(onSource()) : refuseUnseen(key)
   }
 }
 
