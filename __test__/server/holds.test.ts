@@ -52,7 +52,8 @@ test.each([
 test('a fold without snapshots holds back a rule behind the snapshots of its name', async () => {
   const { store, ways } = await withTokens()
   await store.append([old('user:1'), recent('user:1')])
-  await store.snapshots.save('user:1', { name: 'count', version: 1, state: 2 })
+  await store.load({ ...count, revision: 1, snapshotEvery: 1 }, 'user:1')
+  await expect.poll(() => store.snapshots.load('user:1', { name: 'count' })).toBeDefined()
   const client = await ways.http({ right: 'append', all: true })
   await client.load(count, 'user:1')
   await store.retention.set({ ...RULE, behindSnapshot: 'count' })

@@ -314,7 +314,9 @@ export class Commands {
     initial: unknown,
     { signal, token, onResponse, onApplied, ...reading }: FoldRequest,
   ): Promise<FoldEnd & { readonly state: unknown }> {
-    const body = { ...input, facts: copyOf(fold.facts), name: fold.name, ...reading }
+    const { name, revision = 1 } = fold
+    const named = name !== undefined && { name, revision: fold.upgrade ? undefined : revision }
+    const body = { ...input, facts: copyOf(fold.facts), ...named, ...reading }
     let state = initial
     let end: FoldEnd = {}
     const onEnd = (last: FoldEnd): void => {

@@ -4,6 +4,7 @@ import { invalidArgument } from '../base/errors.js'
 import { isThenable } from '../base/thenable.js'
 import { integer } from '../base/validate/options.js'
 import { wellFormed } from '../base/validate/text.js'
+import { type PlainLoad, REFUSE_CORRECTED, refuseCorrected } from '../features/folds/corrected.js'
 import { findStates, type SnapshotLookup } from '../features/folds/history.js'
 import {
   type Bounds,
@@ -40,6 +41,9 @@ export const FOLD_CALLS: Readonly<Record<string, ReadingRow>> = {
   [HISTORIES.name]: {
     run: (reads, requests: readonly HistoryRequest[], _call, context) =>
       reads.whenRoom(() => answerAll(reads, context, requests)),
+  },
+  [REFUSE_CORRECTED.name]: {
+    run: (_reads, load: PlainLoad, _call, context) => refuseCorrected(context, load),
   },
 }
 
@@ -86,6 +90,8 @@ async function answer(
   const bounds: Bounds =
     asOf === undefined ? {} : { asOf: integer(asOf, 'asOf', -1, native.newest()) }
   const input = inputOf(context, key, request)
+  if (context.isLimited && fold !== undefined && input.entity !== undefined)
+    await refuseCorrected(context, { entity: key, fold, asOf: bounds.asOf })
   const states: PackedHistory[0][number][] = []
   let after = -1
   for (const state of await findStates(context, input, request.states.map(checkWanted), bounds)) {

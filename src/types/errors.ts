@@ -102,7 +102,7 @@ export interface ErrorDetails {
    * A state needs events that have expired or were lost, and no snapshot includes them. `entity` and `version` identify
    * the newest missing event, and `entity` is empty if its name is no longer known. The option `partial` builds the
    * state from the remaining events. `unreadableStates` is present if a saved state has them, but only another runtime
-   * can read it.
+   * can read it. A fold that reads no snapshots also gets this error if one corrects its state.
    */
   ERR_HISTORY_HIDDEN: {
     entity: string

@@ -3,8 +3,15 @@
 
 import { unlessReadAborted } from '../../base/stalled-calls.js'
 import type { StoreContext } from '../../log/context.js'
-import { decodeHead, type StateKey } from '../../log/state/saved-states.js'
+import {
+  decodeHead,
+  isDisplaced,
+  isEncryptedKey,
+  isKeyOfNewest,
+  type StateKey,
+} from '../../log/state/saved-states.js'
 import { isOutdated, type SnapshotOrigin } from '../snapshots/outdated.js'
+import { correctionsOf } from './corrected.js'
 import type { Bounds, FoldInput } from './input.js'
 
 /** Asks for a snapshot that a load could start from. */
@@ -22,6 +29,9 @@ export interface ValidSnapshot {
   /** The value from the state log. It is absent if the caller's cached state is the newest. */
   readonly saved?: Uint8Array
 }
+
+const isCorrectable = (key: StateKey): boolean =>
+  isKeyOfNewest(key) && !isEncryptedKey(key) && !isDisplaced(key)
 
 /** Returns the newest valid snapshot for each lookup, or null where there is none. */
 export async function findStates(
@@ -43,6 +53,13 @@ export async function findStates(
     const head = saved && decodeHead(saved)
     if (saved && head && head.version > (best?.offset ?? -2) && (await isValid(head)))
       best = { offset: head.version, saved }
+    // The newest state may have replaced a correction that is still valid.
+    if (head && best === null && input.entity !== undefined && isCorrectable(key))
+      for await (const one of correctionsOf(state, key)) {
+        if (!(await isValid(one.head))) continue
+        best = { offset: one.head.version, saved: one.value }
+        break
+      }
     found.push(best)
   }
   return found

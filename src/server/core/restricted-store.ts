@@ -24,6 +24,7 @@ import {
 } from '../../features/encryption/calls.js'
 import { ENCRYPT_DROPPED } from '../../features/encryption/declaration-calls.js'
 import { MAY_OWN_PURGED, REFUSE_LOST_STATE } from '../../features/folds/calls.js'
+import { REFUSE_CORRECTED, refuseCorrectedIn } from '../../features/folds/corrected.js'
 import { AppendQueue } from '../../log/append/append-queue.js'
 import { type AppendSettings, endsOf, hasFlag, viewOf } from '../../log/append/packed.js'
 import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
@@ -87,7 +88,7 @@ const ownKey = ({ digest }: Restriction, key: string): string => `${digest} ${ke
 
 function restrictedContext(whole: StoreContext, restriction: Restriction): StoreContext {
   const session = new RestrictedSession(whole.session, restriction)
-  const writer = restrictedWriter(whole.writer, session)
+  const writer = restrictedWriter(whole, session)
   const queue = new AppendQueue(
     whole.shared?.maxPayloadBytes ?? Number.NaN,
     undefined,
@@ -160,7 +161,8 @@ async function checkErasure(
   throw coded('ERR_FORBIDDEN', message, { needed: 'read' })
 }
 
-function restrictedWriter(whole: Writer, session: RestrictedSession): Writer {
+function restrictedWriter(store: StoreContext, session: RestrictedSession): Writer {
+  const whole = store.writer
   const { restriction } = session
   const { packed, spelled } = restriction
   let addedBytes = 0
@@ -203,6 +205,7 @@ function restrictedWriter(whole: Writer, session: RestrictedSession): Writer {
     [ENCRYPT_DROPPED, (field) => whole.call(ENCRYPT_DROPPED, field).catch(withoutOwners)],
     // A limited token saves no state, so it cannot have lost any.
     [REFUSE_LOST_STATE, async () => {}],
+    [REFUSE_CORRECTED, (load) => refuseCorrectedIn(store, load, session)],
     [MAY_OWN_PURGED, (filters) => session.mayOwnPurged(checkStoredFilters(filters, 'over'))],
     // Nor can it use a snapshot, so no rule may take its fold for one that has them.
     [NOTE_NEED, (need: Need) => whole.call(NOTE_NEED, { ...need, fold: undefined })],

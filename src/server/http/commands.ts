@@ -4,6 +4,7 @@ import { boolean, integer } from '../../base/validate/options.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { eventsOfDecision } from '../../features/folds/commands/decision.js'
 import { idempotencyKeyOfCommand } from '../../features/folds/commands/execute.js'
+import { refuseCorrected } from '../../features/folds/corrected.js'
 import { checkFactsOf } from '../../features/folds/fold.js'
 import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../features/folds/input.js'
 import { skipExpired } from '../../features/snapshots/expired.js'
@@ -23,7 +24,17 @@ import { hiddenIn } from './hidden-history.js'
 import { endOfRead, type LastSent, refuseEntityWithMatch, sendLines } from './queries.js'
 import type { HttpCall } from './route.js'
 
-const MEMBERS = ['entity', 'match', 'facts', 'name', 'after', 'asOf', 'partial', 'command'] as const
+const MEMBERS = [
+  'entity',
+  'match',
+  'facts',
+  'name',
+  'revision',
+  'after',
+  'asOf',
+  'partial',
+  'command',
+] as const
 const MAX_COMBINATIONS = 4096
 
 export async function sendFoldEvents(call: HttpCall): Promise<void> {
@@ -33,6 +44,10 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
   const input = foldInputOf(context, body)
   const { entity, filters } = input
   const name = body.name === undefined ? undefined : wellFormed(body.name, 'name')
+  const revision =
+    body.revision === undefined
+      ? undefined
+      : integer(body.revision, 'revision', 0, Number.MAX_SAFE_INTEGER)
   const after = integer(body.after ?? -1, 'after', -1, Number.MAX_SAFE_INTEGER)
   const partial = boolean(body.partial ?? false, 'partial')
   const key = idempotencyKeyOfCommand(body.command, entity, 'command')
@@ -47,6 +62,8 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
     if (hidden !== undefined) throw hidden
   }
   const headers = key && guardHeaders(context)
+  if (entity !== undefined && name !== undefined)
+    await refuseCorrected(context, { entity, fold: name, revision, after, asOf: bounds.asOf })
   await refuseHidden()
   // The fold has no snapshots here, so its name would only mislead a rule with `behindSnapshot`.
   if (!partial && call.right !== 'read')

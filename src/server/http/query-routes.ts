@@ -151,7 +151,14 @@ export const QUERY_ROUTES: readonly Route[] = [
           ...listOf(TEXT),
           minItems: 1,
         }),
-        'name?': optional('The name of the fold, by which a retention rule may refer to it.', TEXT),
+        'name?': optional(
+          'The name of the fold, by which rules and corrections refer to it.',
+          TEXT,
+        ),
+        'revision?': optional('Corrections of other revisions do not count. Default: all do.', {
+          type: 'integer',
+          minimum: 0,
+        }),
         'after?': optional('Resumes after this version of the entity, or this position.', POSITION),
         ...AS_OF,
         'partial?': optional('Allows a state that lacks expired events.', FLAG),
