@@ -5,9 +5,14 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import sqlite from 'node-sqlite3-wasm'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type NewEvent, Store } from '../../index.js'
+import { closed, overloaded } from '../../src/base/errors.js'
+import { connect as connectHttp } from '../../src/client/index.js'
+import { DECLARE_PERSONAL } from '../../src/features/encryption/declaration-calls.js'
+import { DeclarationRecord } from '../../src/features/encryption/declaration-record.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { projectInto } from '../../src/sql/index.js'
+import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { gate, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -291,6 +296,53 @@ describe('a new release changes a field that the old one filters on', () => {
       await vi.waitFor(() => expect(next.query(match).count()).rejects.toThrow(MISSES), 20_000)
     })
 
+    test.each(['is running', 'starts later'])(
+      'an append that is stored late is noticed without its sender, by a process that %s',
+      async (when) => {
+        const { connect } = await releases()
+        await using old = await connect(SECRET_CITY)
+        const key = holdKey('provide', 'e')
+        const appending = old.append(event)
+        await key.reached
+        // The sender does nothing but its append, as if it were killed once that is stored.
+        const { writer } = contextOf(old, 'append')
+        const call = writer.call.bind(writer)
+        vi.spyOn(writer, 'call').mockImplementation((declared, ...rest) =>
+          declared === DECLARE_PERSONAL ? Promise.reject(closed()) : call(declared, ...rest),
+        )
+        let next = await connect(OLD)
+        if (when === 'starts later') await next.close()
+        key.release()
+        await appending
+        await old.close()
+        if (when === 'starts later') next = await connect(OLD)
+        await using reader = next
+        const refused = () => expect(reader.query(match).count()).rejects.toThrow(MISSES)
+        await (when === 'starts later' ? refused() : vi.waitFor(refused, 20_000))
+      },
+    )
+
+    test('new events are checked for some minutes, and a stalled sender reports its own', async () => {
+      const { connect } = await releases()
+      await using old = await connect(SECRET_CITY)
+      const key = holdKey('provide', 'e')
+      const appending = old.append(event)
+      await key.reached
+      await using next = await connect(OLD)
+      const { queue, writer } = contextOf(next, 'append')
+      const { watched } = queue.declarations.history
+      expect(watched.map(([, field]) => field)).toContain('city')
+      const expired = watched.map(([fact, field, after]) => [fact, field, after, 0] as const)
+      await writer.call(DECLARE_PERSONAL, { facts: {}, watched: expired, unwatched: watched })
+      for (const one of [old, next])
+        await expect
+          .poll(() => contextOf(one, 'append').queue.declarations.history.watched)
+          .toEqual([])
+      key.release()
+      await appending
+      await vi.waitFor(() => expect(next.query(match).count()).rejects.toThrow(MISSES), 20_000)
+    })
+
     test('an undeletion outdates the check that is running', async () => {
       const { connect } = await releases()
       await using old = await connect(SECRET_CITY)
@@ -419,6 +471,63 @@ test('a limited token cannot encrypt a field that the store leaves clear', async
   const shipped = (payload: object) => ({ entity: 't/order', fact: 'shipped', payload })
   await expect(tenant.append(shipped({ cents: 1 }))).rejects.toThrow(/except lacks 'cents'/)
   expect(await tenant.append(shipped({ address: 'x' }))).toMatchObject({ position: 0 })
+})
+
+test('a limited token cannot copy an envelope that may hide a field from filters', async () => {
+  const vault = await memoryVault()
+  const options = (...except: string[]) => ({
+    encryption: { keys, vault, personal: { shipped: { subject: 'entity', except } } as never },
+  })
+  const source = await openStore(temporaryFolder(), options())
+  const { entity, fact } = SHIPPED
+  await source.append([
+    { entity, fact, payload: { city: 'Oslo' } },
+    { entity, fact, payload: { address: 'Lane 1' } },
+    { entity, fact: 'noted', payload: { city: 'Oslo' }, encrypt: { subject: entity } },
+  ])
+  const [hiding, harmless, undeclared] = (await source.all().toArray()).map((one) => ({
+    ...{ entity, fact: one.fact, contentType: one.contentType, payload: one.bytes() },
+  })) as [NewEvent, NewEvent, NewEvent]
+  const store = await openStore(temporaryFolder(), options('city'))
+  await store.append({ entity, fact, payload: { city: 'Oslo' } })
+  const { url } = await served({ store, jwt: { secret: fileWith(SECRET) } })
+  const token = signed({ tetralog: { right: 'append', entity: 't/*' } })
+  await using keyed = await Store.connect(url, { token, ...options('city') })
+  await using keyless = await Store.connect(url, { token })
+  for (const tenant of [keyed, keyless, connectHttp(url, { token }) as unknown as Store])
+    for (const copy of [hiding, undeclared])
+      await expect(tenant.append(copy)).rejects.toThrow('may hide fields')
+  await keyed.append(harmless)
+  expect(await store.query({ payload: { city: 'Oslo' } }).count()).toBe(1)
+})
+
+test('a rename is not recorded before its declaration, so that the older release can still search', async () => {
+  const [store, vault] = [await memoryStore(), await memoryVault()]
+  const { url, token } = await store.serve({ port: 0 })
+  const options = (field: string) => ({
+    token,
+    encryption: {
+      keys,
+      vault,
+      personal: { joined: { subject: 'entity' as const, searchable: [field] } },
+    },
+  })
+  await using old = await Store.connect(url, options('mail'))
+  await old.append({ entity: 'a', fact: 'joined', payload: { mail: 'x' } })
+  allowWarnings('TASK_FAILING')
+  const failing = vi
+    .spyOn(DeclarationRecord.prototype, 'declare')
+    .mockRejectedValue(overloaded('Busy.', 1))
+  onTestFinished(() => failing.mockRestore())
+  const formerly = { joined: { email: 'mail' } }
+  await using _ = await Store.connect(url, { ...options('email'), formerly })
+  await old.append([])
+  const match = { fact: 'joined', payload: { mail: 'x' } }
+  expect(await old.query(match).count()).toBe(1)
+  const second = { entity: 'b', ...match }
+  await expect(old.append(second, { unless: { match } })).rejects.toMatchObject({
+    code: 'ERR_CONDITION_FAILED',
+  })
 })
 
 test("a tenant's events cannot stop the searches over all tenants", async () => {

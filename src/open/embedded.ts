@@ -153,8 +153,7 @@ export function newContext(
   queue.onRecordedAhead = (seconds) =>
     reportRecordedAhead(session.health.conditions, seconds, session.path)
   queue.reviewWith(new Repeats(session, queue.schemas))
-  // One tenant must not be able to stop the filters of all others.
-  if (!isLimited) queue.copyRecorder = copyRecorderOf({ session, queue, writer })
+  queue.copyRecorder = copyRecorderOf({ session, queue, writer }, isLimited)
   session.follow(queue.declarations)
   session.requiredFields = queue.schemas?.requiredFields
   queue.session = session

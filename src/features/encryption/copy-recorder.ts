@@ -1,7 +1,8 @@
 // Records which fields are hidden in envelopes that are copied or imported as they are. Filters that would miss them are
-// refused from then on.
+// refused from then on. A limited token is refused such a copy instead, because one tenant must not be able to stop the
+// filters of all others.
 
-import { afterAppend, hasCode } from '../../base/errors.js'
+import { afterAppend, hasCode, invalidArgument } from '../../base/errors.js'
 import type { StoreContext } from '../../log/context.js'
 import type { Copy, CopyRecorder } from '../../log/personal/append/copied-envelopes.js'
 import { subjectOf } from '../../log/personal/codec/envelope.js'
@@ -14,11 +15,10 @@ import { DECLARE_PERSONAL } from './declaration-calls.js'
 /** `secret` has the names of the encrypted fields, unless this process cannot tell. */
 type Examined = Copy & { readonly secret: readonly string[] | undefined }
 
-export function copyRecorderOf({
-  session,
-  queue: { declarations },
-  writer,
-}: Pick<StoreContext, 'session' | 'queue' | 'writer'>): CopyRecorder {
+export function copyRecorderOf(
+  { session, queue: { declarations }, writer }: Pick<StoreContext, 'session' | 'queue' | 'writer'>,
+  isLimited: boolean,
+): CopyRecorder {
   /** Returns the clear fields of a personal fact that an envelope lacks. Such a field is usually just optional. */
   const absentFields = (fact: string, clear: readonly string[]): string[] | undefined => {
     const declared = declarations.personal?.facts.get(fact)
@@ -53,8 +53,14 @@ export function copyRecorderOf({
         if (!history.accountsFor([fact, clear])) undeclared.push([fact, clear])
       }
     }
-    if (undeclared.length + encrypted.length + outdated.length > 0)
-      await writer.call(DECLARE_PERSONAL, { facts: {}, undeclared, encrypted, outdated })
+    const [first] = [...undeclared, ...encrypted, ...outdated]
+    if (first === undefined) return []
+    if (isLimited)
+      throw invalidArgument(
+        'events',
+        `has an envelope that may hide fields of '${first[0]}' events from filters, and this token may not tell the store so: append the plaintext in a program that has the keys and declares the fact, or copy it with a token that is not limited`,
+      )
+    await writer.call(DECLARE_PERSONAL, { facts: {}, undeclared, encrypted, outdated })
     return outdated
   }
   const recheck = async (outdated: readonly FactField[]): Promise<void> => {

@@ -12,6 +12,7 @@ import {
 import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
 import { clearInterval, setInterval, type Weak } from '../../base/platform.js'
+import { integer } from '../../base/validate/options.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { WriterContext } from '../../log/context.js'
@@ -22,6 +23,7 @@ import {
   type DeclarationHistory,
   type FactField,
   LOST_HISTORY,
+  type WatchedField,
 } from '../../log/personal/read/declaration-history.js'
 import { checkClearFacts, checkDeclarations } from '../../log/personal/read/declarations.js'
 import { checkRecord, NO_CONVERSIONS, withProgram } from '../../log/read/conversion-record.js'
@@ -64,6 +66,16 @@ export function watchDeclaration(weak: Weak<WriterContext & DeclaringContext>): 
     if (context === undefined || context.session.closed) clearInterval(timer)
     else context.declaration.reload().catch(() => {})
   }, WATCH_MS).unref()
+}
+
+function checkWatches(given: readonly WatchedField[] = []): WatchedField[] {
+  if (!Array.isArray(given)) throw invalidArgument('watched', 'must be an array')
+  return given.map((one) => [
+    wellFormed(one?.[0], 'watched'),
+    wellFormed(one[1], 'watched'),
+    integer(one[2], 'watched', -1, Number.MAX_SAFE_INTEGER),
+    integer(one[3], 'watched', 0, Number.MAX_SAFE_INTEGER),
+  ])
 }
 
 export class DeclarationRecord {
@@ -160,7 +172,8 @@ export class DeclarationRecord {
 
   async declare(request: DeclareRequest): Promise<void> {
     const { facts: given, clearFacts, stored: found, checkEpoch, ...others } = request
-    const { undeclared = [], isSurvey, ...findings } = others
+    const { undeclared = [], isSurvey, watched, unwatched, ...findings } = others
+    const [begun, ended] = [checkWatches(watched), checkWatches(unwatched)]
     if (!Array.isArray(undeclared)) throw invalidArgument('undeclared', 'must be an array')
     const envelopes = undeclared.map(
       (one): ClearFields => [
@@ -185,6 +198,7 @@ export class DeclarationRecord {
           .declaring(facts)
           .withClear(clear, stored)
           .withUndeclared(envelopes, isSurvey === true)
+          .withWatched(begun, ended)
           .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )

@@ -3,6 +3,7 @@
 import { describe } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
+import { within } from '../../base/loop/time.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
@@ -16,12 +17,15 @@ import {
   ENCRYPT_DROPPED,
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
-import { checkLateEvents, checkOvertakenAppends, without } from './late-events.js'
+import { followWatches, newlyClear, watchesOf } from './late-events.js'
 import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
 import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
 import { recordEncryptOption, surveyUndeclared } from './undeclared-envelopes.js'
 import { fieldsChangedSince } from './undeletions.js'
+
+/** How long opening waits for the events of a watch that other processes have left. */
+const WATCHED_AT_START_MS = 2000
 
 /** The findings of a check, and the state of the log in which it began. */
 interface Check {
@@ -63,9 +67,16 @@ export async function recordOwnDeclaration(
   await findStored().catch(() => {})
   refuseUndeclaredSchemas(store)
   if (!store.maySaveState) return
-  if (session.keys !== undefined) {
+  const checkWatched = session.keys && followWatches(store)
+  if (checkWatched !== undefined) {
     checkInBackground(store)
-    checkOvertakenAppends(store)
+    // The task reports a failure, and finishes a long check.
+    if (declarations.history.watched.length > 0)
+      await within(
+        WATCHED_AT_START_MS,
+        checkWatched().catch(() => {}),
+        undefined,
+      )
     await surveyUndeclared(store)
   }
   if (!isGiven && ownClear.length === 0) return
@@ -90,12 +101,10 @@ export async function recordOwnDeclaration(
     }
     const { head, deletionEpoch, findings } = checked
     const facts = Object.fromEntries(own)
-    await writer.call(DECLARE_PERSONAL, { facts, clearFacts: ownClear, stored, ...findings })
-    // Another process may have appended during the check, and ended before it learnt of this version.
-    const { assumedClear } = history.declaring(own).withFindings(findings)
-    const added = without(assumedClear, history.assumedClear)
-    if (added.length > 0 && (await newestPosition(session)) > head)
-      await checkLateEvents(store, added)
+    const added = newlyClear(history, history.declaring(own).withFindings(findings))
+    const request = { facts, clearFacts: ownClear, stored, watched: watchesOf(added, head) }
+    await writer.call(DECLARE_PERSONAL, { ...request, ...findings })
+    if (added.length > 0) await checkWatched?.().catch(() => {})
     // An undeletion during the check did not know these fields yet.
     const outdated = await fieldsChangedSince(session, added, head, deletionEpoch)
     if (outdated.length > 0) await writer.call(DECLARE_PERSONAL, { facts: {}, outdated })

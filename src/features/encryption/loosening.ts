@@ -100,7 +100,7 @@ async function hasRecentEnvelopes(session: Session, fact: string): Promise<boole
   return false
 }
 
-export async function checkNewest(
+async function checkNewest(
   session: Session,
   fact: string,
   names: readonly string[],

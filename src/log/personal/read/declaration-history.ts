@@ -32,6 +32,12 @@ interface FactHistory {
 
 export type FactField = readonly [fact: string, field: string]
 
+/**
+ * A new clear field, whose events after a position are still being checked as they arrive. `until` is the time at which
+ * that may end, in milliseconds since 1970.
+ */
+export type WatchedField = readonly [fact: string, field: string, after: number, until: number]
+
 /** The fields that all of some envelopes leave clear. They may have any other field encrypted. */
 export type ClearFields = readonly [fact: string, fields: readonly string[]]
 
@@ -63,6 +69,7 @@ interface ClearRecord {
   readonly undeclared?: readonly ClearFields[] | undefined
   /** Set once `undeclared` accounts for the events that were stored before a release recorded them. */
   readonly isSurveyed?: true | undefined
+  readonly watched?: readonly WatchedField[] | undefined
   /** This is not about personal data, but must reach every process as promptly. */
   readonly conversions?: ConversionRecord | undefined
 }
@@ -100,6 +107,7 @@ export class DeclarationHistory {
   readonly isLost: boolean
   readonly undeclared: ReadonlyMap<string, readonly string[]>
   readonly isSurveyed: boolean
+  readonly watched: readonly WatchedField[]
   readonly conversions: ConversionRecord
   /** Whether it has nothing about personal data. */
   readonly isEmpty: boolean
@@ -121,6 +129,7 @@ export class DeclarationHistory {
       isLost = false,
       undeclared = [],
       isSurveyed = false,
+      watched = [],
       conversions = NO_CONVERSIONS,
     } = (text === '' ? {} : parseJson(text)) as ClearRecord & {
       revision?: number
@@ -143,6 +152,7 @@ export class DeclarationHistory {
     this.isLost = isLost
     this.undeclared = new Map(undeclared)
     this.isSurveyed = isSurveyed
+    this.watched = watched
     this.conversions = conversions
     this.isEmpty = facts.length + clear.length + undeclared.length === 0 && !isLost && !isSurveyed
     this.clearData = this.clearDataFor(this.inForce, [], undefined)
@@ -354,6 +364,12 @@ export class DeclarationHistory {
     })
   }
 
+  withWatched(added: readonly WatchedField[], ended: readonly WatchedField[]): DeclarationHistory {
+    const removed = [...added, ...ended]
+    const kept = this.watched.filter((one) => !removed.some((it) => isDeepStrictEqual(it, one)))
+    return this.#with([], this.#tracked, this.checkEpoch, { watched: [...kept, ...added] })
+  }
+
   withConversions(conversions: ConversionRecord): DeclarationHistory {
     return this.#with([], this.#tracked, this.checkEpoch, { conversions })
   }
@@ -378,7 +394,7 @@ export class DeclarationHistory {
     checkEpoch = this.checkEpoch,
     others: Partial<OtherFacts> = {},
   ): DeclarationHistory {
-    const { clear, stored, isLost, undeclared, isSurveyed, conversions } = {
+    const { clear, stored, isLost, undeclared, isSurveyed, watched, conversions } = {
       ...(this as OtherFacts),
       ...others,
     }
@@ -395,8 +411,8 @@ export class DeclarationHistory {
       isSame &&
       isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before) &&
       isDeepStrictEqual(
-        [undeclared, isSurveyed, conversions],
-        [this.undeclared, this.isSurveyed, this.conversions],
+        [undeclared, isSurveyed, watched, conversions],
+        [this.undeclared, this.isSurveyed, this.watched, this.conversions],
       )
     )
       return this
@@ -411,6 +427,7 @@ export class DeclarationHistory {
         ...(isLost && { isLost }),
         ...(undeclared.size > 0 && { undeclared: [...undeclared] }),
         ...(isSurveyed && { isSurveyed }),
+        ...(watched.length > 0 && { watched }),
         ...(!isEmptyRecord(conversions) && { conversions }),
       }),
     )
