@@ -194,6 +194,7 @@ test.each([
   [{ clock: '2026-03-01T08:00:00+01:00' }, 'another time'],
   [{ scope: 'eu' }, 'another scope'],
   [{ tags: ['vip'] }, 'other tags'],
+  [{ metadata: { user: 'ada' } }, 'other metadata'],
 ])('a row that comes again with %o is refused, unless it is deleted', async (change, problem) => {
   const [store, other] = [await memoryStore(), { ...ROW, ...change }]
   for (const lines of [[ROW, other], [other]])
@@ -214,10 +215,29 @@ test('a row is skipped if the store has all that it says, or has redacted it', a
 
 test('an event that is delivered twice is skipped quietly', async () => {
   const store = await memoryStore()
-  const lines = [ROW, { ...ROW, payload: { b: 2, a: 1 }, metadata: { attempt: 2 } }]
+  const lines = [
+    { ...ROW, metadata: { user: 'ada', trace: { a: 1, b: 2 } } },
+    { ...ROW, payload: { b: 2, a: 1 }, metadata: { trace: { b: 2, a: 1 } } },
+  ]
   expect(await importLines(store, lines)).toEqual({ events: 1, skipped: 1 })
   expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 2 })
 })
+
+test.each([{ user: 'ada' }, Uint8Array.of(1), 'text'])(
+  'an exported event is skipped only if the stored one has its metadata, such as %o',
+  async (metadata) => {
+    const event = { entity: 'a', fact: 'paid', id: '0190a000-0000-7000-8000-000000000001' }
+    const storeWith = async (metadata: unknown) => {
+      const store = await memoryStore()
+      await store.append({ ...event, metadata })
+      return store
+    }
+    const exported = await (await storeWith(metadata)).stream('a').toArray()
+    expect(await (await storeWith(metadata)).import(exported)).toEqual({ events: 0, skipped: 1 })
+    for (const other of [undefined, { user: 'bob' }, Uint8Array.of(2)])
+      await expect((await storeWith(other)).import(exported)).rejects.toThrow('other metadata')
+  },
+)
 
 test('an id that a deleted event of another fact has is refused until that is purged', async () => {
   const store = await memoryStore()

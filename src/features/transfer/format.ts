@@ -40,6 +40,8 @@ export interface ImportedEvent {
   readonly isIdDerived?: boolean | undefined
   /** Whether the user has chosen its id and fields. A stored event with that id must then have its time, scope and tags too. */
   readonly isMapped?: boolean | undefined
+  /** Whether its metadata belongs to the event. That of a CloudEvent may describe one delivery. */
+  readonly hasOwnMetadata?: boolean | undefined
   /** If set, a stored event with the same id but another scope or fact counts as a different event. */
   readonly scope?: string | undefined
   readonly fact?: string | undefined

@@ -10,10 +10,11 @@ import { uuidBytes } from '../../log/codec/uuid.js'
 import type { StoreContext } from '../../log/context.js'
 import { readEvents } from '../../log/read/by-position.js'
 import { readEvent } from '../../log/read/single-events.js'
-import type { Bytes } from '../../types/index.js'
+import type { Bytes, NewEvent } from '../../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
 import { forSchemas } from './exported-payload.js'
 import type { ImportedEvent } from './format.js'
+import { hasMetadata } from './same-metadata.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096
@@ -242,17 +243,20 @@ export class Importer {
     }
   }
 
-  /** Compares what an append does not. Metadata does not count, because it often describes the delivery or the import. */
+  /** Compares what an append does not. */
   async #differenceAt(position: number, incoming: ImportedEvent): Promise<string | undefined> {
-    const { clock, scope, tags } = incoming.event
-    if (!incoming.isMapped || (clock ?? scope ?? tags) === undefined) return undefined
+    const { clock, scope, tags }: Partial<NewEvent> = incoming.isMapped ? incoming.event : {}
+    const metadata = ownMetadataOf(incoming)
+    if ((clock ?? scope ?? tags) === undefined && metadata === undefined) return undefined
     const [stored] = await readEvents(this.#store.session, [position], false)
     if (stored === undefined) return undefined
     if (clock !== undefined && Buffer.compare(clock as Bytes, stored.clock) !== 0)
       return 'another time'
     if (scope !== undefined && scope !== stored.scope) return 'another scope'
     const isLost = (tag: string): boolean => !stored.tags.includes(tag) && !isIndexTag(tag)
-    return !stored.redacted && tags?.some(isLost) ? 'other tags' : undefined
+    if (stored.redacted) return undefined
+    if (tags?.some(isLost)) return 'other tags'
+    return metadata === undefined || hasMetadata(stored, metadata) ? undefined : 'other metadata'
   }
 
   async #identify(events: readonly Identity[]): Promise<Uint8Array> {
@@ -299,9 +303,13 @@ function locatedIn(
 
 const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
 
+const ownMetadataOf = ({ event, hasOwnMetadata }: ImportedEvent): unknown =>
+  hasOwnMetadata ? event.metadata : undefined
+
 /** Whether an event certainly repeats another with its id, so that the store need not be asked. */
 const isSameLine = (one: ImportedEvent, other: ImportedEvent): boolean =>
   one.scope === other.scope &&
+  isDeepStrictEqual(ownMetadataOf(one), ownMetadataOf(other)) &&
   isDeepStrictEqual({ ...one.event, metadata: null }, { ...other.event, metadata: null })
 
 type Identity = Pick<ImportedEvent, 'event' | 'scope' | 'fact'>
