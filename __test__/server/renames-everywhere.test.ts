@@ -1,8 +1,18 @@
 // A store records its programs' `formerly` and `upcast.writes`, for the processes, clients and commands that lack them.
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import { type Fold, Store, type StoreOptions } from '../../index.js'
+import {
+  type Fold,
+  type RecordedEvent,
+  Store,
+  type StoreOptions,
+  verifyLinks,
+} from '../../index.js'
 import { connect as connectHttp } from '../../src/client/index.js'
+import { writeEvent } from '../../src/server/eventfold/events.js'
+import { ProtoWriter } from '../../src/server/grpc/protobuf.js'
+import { recordOf } from '../../src/server/kurrent/events.js'
 import { tetralog } from '../helpers/command.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
@@ -16,6 +26,7 @@ const formerly = { registered: { email: 'mail' } }
 const upcast = { writes: { registered: ['plan'] }, apply() {} }
 const withPayload = <P extends object>(payload: P) => ({ fact, payload })
 const [OLD, NEW] = [withPayload({ mail: 'x' }), withPayload({ email: 'x' })]
+const BOTH = { mail: 'x', email: 'x' }
 const ON_PLAN = withPayload({ plan: 'free' })
 const count: Fold<number> = { initial: () => 0, apply: (sum) => sum + 1 }
 const FROM_START = { from: 'start', order: 'none' } as const
@@ -53,6 +64,54 @@ describe.each([false, true])('the server of a program with shared: %s', (shared)
   })
 })
 
+test('a reader over HTTP gets every name, and can still copy and verify what is stored', async () => {
+  const store = await openStore(temporaryFolder(), { formerly })
+  const text = '{"mail":"x","id":12345678901234567890}'
+  const json = { entity, fact, contentType: 'application/json' }
+  await store.append([
+    { ...json, payload: Buffer.from(text) },
+    { entity: 'user:2', ...OLD },
+    { entity: 'user:2', fact: 'other', payload: OLD.payload },
+  ])
+  const { url, token } = await store.serve({ port: 0 })
+  const client = connectHttp(url, { token })
+  const emails: Fold<unknown[]> = {
+    initial: () => [],
+    apply: (all, { payload }) => [...all, Object(payload).email],
+  }
+  expect((await client.load(emails, 'user:2')).state).toEqual(['x', undefined])
+  for await (const event of client.subscribe(NEW)) {
+    expect([Object(event.payload).email, event.text()]).toEqual(['x', text])
+    break
+  }
+  const events = await client.stream('user:2').toArray()
+  for (const form of [events, events.map((event) => event.toJSON())])
+    expect(await verifyLinks(form)).toMatchObject({ ok: true })
+
+  const get = async (path: string) =>
+    (await fetch(url + path, { headers: { authorization: `Bearer ${token}` } })).text()
+  expect(await get('/events/0?format=cloudevents')).toContain(`${text.slice(0, -1)},"email":"x"}`)
+  expect(await get('/events/0/payload')).toBe(text)
+  const [lines, exported] = ['lines', 'export'].map((name) => join(temporaryFolder(), name))
+  writeFileSync(lines as string, await get('/events'))
+  const copy = await openStore(temporaryFolder())
+  await copy.import(lines as string)
+  expect((await copy.latest(entity))?.text()).toBe(text)
+  for (const format of ['ndjson', 'cloudevents'] as const) {
+    await store.export(`${exported}.${format}`, { format })
+    expect(readFileSync(`${exported}.${format}`, 'utf8')).not.toContain('email')
+  }
+})
+
+test('both gRPC protocols send every name', async () => {
+  const store = await openStore(await recorded({ formerly }))
+  const event = (await store.stream(entity).first()) as RecordedEvent
+  expect(JSON.parse(Buffer.from(recordOf(event, false).data ?? []).toString())).toEqual(BOTH)
+  const writer = new ProtoWriter()
+  writeEvent(writer, event)
+  expect(Buffer.from(writer.take()).toString()).toContain(JSON.stringify(BOTH))
+})
+
 test('a read-only program records nothing, but its server follows its options', async () => {
   const path = await recorded({})
   const reader = await openStore(path, { readOnly: true, formerly })
@@ -82,7 +141,7 @@ test('commands reach every name, and refuse what an upcast writes', async () => 
   const path = await recorded()
   const read = (payload: object) => tetralog(['read', path, '--payload', JSON.stringify(payload)])
   const lines = (await read(NEW.payload)).stdout.trim().split('\n')
-  expect(lines.map((line) => JSON.parse(line).payload)).toEqual([OLD.payload, NEW.payload])
+  expect(lines.map((line) => JSON.parse(line).payload)).toEqual([BOTH, BOTH])
   expect((await read(ON_PLAN.payload)).stderr).toContain('forgetConversions()')
   const redact = (member: string) =>
     tetralog(['redact', path, '--entity', entity, '--member', member, '--yes'])

@@ -3,6 +3,7 @@
 import { writeLine } from '../features/transfer/ndjson.js'
 import { clock } from '../log/codec/clock.js'
 import { kindOf } from '../log/codec/payload.js'
+import { renamedPayload } from '../log/read/served-payload.js'
 import { PAYLOAD_KIND } from '../native/layouts.js'
 import type { RecordedEvent } from '../types/index.js'
 import { type Cell, Table } from './table.js'
@@ -43,7 +44,7 @@ export function timeOf(bytes: Uint8Array): Date | string {
 }
 
 function payloadOf(event: RecordedEvent): string {
-  const bytes = event.bytes()
+  const bytes = renamedPayload(event) ?? event.bytes()
   if (kindOf(event.contentType) === PAYLOAD_KIND.bytes) return `${bytes.length} bytes`
   return Buffer.from(bytes.subarray(0, MAX_SHOWN_BYTES)).toString('utf8')
 }

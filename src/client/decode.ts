@@ -14,7 +14,7 @@ const ENVELOPE_TYPE = /^application\/vnd\.tetralog\.encrypted(\+json)?$/
 
 interface Line extends EventJson {
   readonly payloadIs?: 'bytes'
-  /** The stored text, if `payload` lacks its line breaks. */
+  /** The stored text, if `payload` lacks its line breaks, or has renamed fields. */
   readonly payloadText?: string
   readonly metadataIs?: 'json'
 }

@@ -13,6 +13,7 @@ import { isJson as isValidJson } from '../../log/codec/json-scanner.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
+import { servedFields } from '../../log/read/served-payload.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { UNPARSED } from './content-id.js'
@@ -128,8 +129,12 @@ export function attributesOf(
   }
 }
 
-export const writeCloudEvent = (event: RecordedEvent): string =>
+export const writeStoredCloudEvent = (event: RecordedEvent): string =>
   cloudEventOf(event, storedFields(event))
+
+/** Like `writeStoredCloudEvent()`, but a renamed field has all its names. */
+export const writeCloudEvent = (event: RecordedEvent): string =>
+  cloudEventOf(event, servedFields(event))
 
 export function cloudEventOf(event: RecordedEvent, stored: StoredFields): string {
   const { kind, payload, fields } = stored

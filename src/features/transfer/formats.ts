@@ -1,13 +1,17 @@
 // The formats of exports and imports, keyed by the value of the option `format`.
-import { cloudEventOf, cloudEventReader, writeCloudEvent } from './cloud-events.js'
+import { cloudEventOf, cloudEventReader, writeStoredCloudEvent } from './cloud-events.js'
 import type { TransferFormat } from './format.js'
-import { lineReader, openLine, writeLine } from './ndjson.js'
+import { lineReader, openLine, writeStoredLine } from './ndjson.js'
 
 export const FORMATS: Readonly<Record<'ndjson' | 'cloudevents', TransferFormat>> = {
   ndjson: {
-    write: writeLine,
+    write: writeStoredLine,
     writeChanged: (_, content) => `${openLine(content)}}`,
     reader: lineReader,
   },
-  cloudevents: { write: writeCloudEvent, writeChanged: cloudEventOf, reader: cloudEventReader },
+  cloudevents: {
+    write: writeStoredCloudEvent,
+    writeChanged: cloudEventOf,
+    reader: cloudEventReader,
+  },
 }

@@ -26,7 +26,7 @@ import type { ImportedEvent } from './format.js'
 import { FORMATS } from './formats.js'
 import { Importer } from './importer.js'
 import { LARGE_EVENT_BYTES, parseLargeEvent } from './large-event.js'
-import { lineReader, writeLine } from './ndjson.js'
+import { lineReader, writeStoredLine } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
 import { ProgressReport } from './progress.js'
@@ -124,7 +124,7 @@ function eventReader(
 
   function readObject(value: unknown): ImportedEvent {
     if (typeof value === 'object' && value !== null && isStoredEvent(value)) {
-      const json = writeLine(value)
+      const json = writeStoredLine(value)
       return readLine(parseJson(json) as object, json)
     }
     if (!isRecord(value)) throw new InputError(`an event must be an object, not ${describe(value)}`)

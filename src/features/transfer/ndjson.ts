@@ -10,6 +10,7 @@ import { InputError } from '../../log/codec/input-error.js'
 import { JsonText } from '../../log/codec/json.js'
 import { kindOf } from '../../log/codec/payload.js'
 import { type StoredFields, storedFields } from '../../log/read/event.js'
+import { renamedPayload } from '../../log/read/served-payload.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../../native/layouts.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../../types/index.js'
 import { isCloudEvent } from './cloud-events.js'
@@ -59,18 +60,29 @@ const EXPORT_MEMBERS = [...ASSIGNED_MEMBERS, ...MARKER_MEMBERS]
 const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
 
 /** Serialises an event like its `toJSON()`, but keeps the stored text of the payload and metadata. */
-export function writeLine(event: RecordedEvent): string {
+export function writeStoredLine(event: RecordedEvent): string {
   return closedLine(storedFields(event), '')
 }
 
-/** Like `writeLine()`, but adds the stored text as `payloadText` if a JSON payload loses line breaks in the line. */
+/** Like `writeStoredLine()`, but a renamed field has all its names. The stored payload is then in the member `stored`. */
+export function writeLine(event: RecordedEvent): string {
+  return servedLine(storedFields(event), renamedPayload(event), '')
+}
+
+/** Like `writeLine()`, but adds the stored text as `payloadText` if the line's JSON payload has another text. */
 export function writeExactLine(event: RecordedEvent): string {
-  const stored = storedFields(event)
+  const [stored, renamed] = [storedFields(event), renamedPayload(event)]
   const { kind, payload } = stored
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length)
   const hasBreaks = kind === PAYLOAD_KIND.json && (bytes.includes(0x0a) || bytes.includes(0x0d))
-  const text = hasBreaks && textValue(payload)
-  return closedLine(stored, text ? `,"payloadText":${text}` : '')
+  const text = (hasBreaks || renamed !== undefined) && textValue(payload)
+  return servedLine(stored, renamed, text ? `,"payloadText":${text}` : '')
+}
+
+function servedLine(stored: StoredFields, renamed: Bytes | undefined, members: string): string {
+  if (renamed === undefined) return closedLine(stored, members)
+  const original = payloadMember(stored.payload, stored.kind).slice(1)
+  return closedLine({ ...stored, payload: renamed }, `,"stored":{${original}}${members}`)
 }
 
 function closedLine(stored: StoredFields, members: string): string {
@@ -141,6 +153,7 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
       event: event as ImportedEvent['event'],
       secondId: identity.secondId,
       isIdDerived: !hasId(line),
+      hasOwnMetadata: true,
       isMapped: hasId(line) && checkpoint === undefined,
       ...(checkpoint !== undefined &&
         ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
@@ -148,12 +161,19 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
   }
 }
 
-/** Returns a line and its text with the stored payload, if it is the `toJSON()` of an event that was upcast. */
+/** Returns a line and its text with the stored payload, if it is that of an event that was renamed or upcast. */
 function beforeUpcast(given: Line, json: string | undefined): [Line, string | undefined] {
   if (!isRecord(given.stored) || checkpointOf(given) === undefined) return [given, json]
   const { stored, payload: _, ...rest } = given
   const line = { ...rest, ...stored }
-  return [line, stringifyJson(line)]
+  if (json === undefined) return [line, stringifyJson(line)]
+  // The texts keep all digits of their numbers.
+  const texts = memberTexts(json, Object.keys(given))
+  const inner = memberTexts(texts.get('stored') as string, Object.keys(stored as object))
+  const members = Object.keys(line).map(
+    (name) => `${stringifyJson(name)}:${inner.get(name) ?? texts.get(name)}`,
+  )
+  return [line, `{${members.join()}}`]
 }
 
 type EventFields = { -readonly [K in keyof NewEvent]: unknown }

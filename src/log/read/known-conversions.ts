@@ -19,7 +19,13 @@ import { type DeclaredNames, type NamesByFact, withAlternatives } from './rename
 import { underAllNames } from './renames.js'
 
 /** Returns an event's payload as the program reads it, or undefined to keep the stored one. */
-export type Convert = (event: RecordedEvent) => unknown
+export interface Convert {
+  (event: RecordedEvent): unknown
+  /** All names of each renamed field, by fact, for readers that have no options of their own. */
+  readonly allNames?: Aliases
+}
+
+type Aliases = ReadonlyMap<string, readonly (readonly string[])[]>
 
 export class KnownConversions {
   /** The options `formerly` and `upcast`. */
@@ -138,7 +144,9 @@ export class KnownConversions {
     this.#written = own?.writes === undefined ? written : this.#given.written
     const names = new Map<string, Map<string, readonly string[]>>()
     const aliases = new Map<string, (readonly string[])[]>()
+    const allNames = new Map<string, (readonly string[])[]>()
     for (const [fact, all] of renamed) {
+      allNames.set(fact, [...(allNames.get(fact) ?? []), all])
       const ownOf = (name: string) => this.#ownNames.get(fact)?.get(name) ?? [name]
       const former = all.flatMap((name) => ownOf(name).slice(1))
       const readable = all.filter((name) => !former.includes(name))
@@ -148,7 +156,8 @@ export class KnownConversions {
       if (readable.length > 1) aliases.set(fact, [...(aliases.get(fact) ?? []), readable])
     }
     this.#names = names
-    this.convert = aliases.size === 0 ? own : withAliases(own, aliases)
+    this.convert =
+      allNames.size === 0 ? own : Object.assign(withAliases(own, aliases), { allNames })
   }
 }
 
@@ -156,10 +165,7 @@ const UNFILTERABLE =
   'a filter sees only what is stored: test it in your code, or name the other facts that you mean'
 
 /** Gives a program each field under all names that its own `formerly` does not rule out. */
-function withAliases(
-  own: Convert | undefined,
-  aliases: ReadonlyMap<string, readonly (readonly string[])[]>,
-): Convert {
+function withAliases(own: Convert | undefined, aliases: Aliases): Convert {
   return (event) => {
     const [payload, fields] = [own?.(event), aliases.get(event.fact)]
     if (fields === undefined) return payload

@@ -70,10 +70,13 @@ export function renamed(payload: unknown, fields: FormerNames): unknown {
   return result
 }
 
-/** Returns a payload in which each of the fields that it has appears under all its names. */
+/** Returns a payload in which each of its fields appears under all its names. That is the same value if it lacks none. */
 export function underAllNames(payload: unknown, fields: readonly (readonly string[])[]): unknown {
   if (typeof payload !== 'object' || payload === null || ArrayBuffer.isView(payload)) return payload
-  if (Array.isArray(payload)) return payload.map((item) => underAllNames(item, fields))
+  if (Array.isArray(payload)) {
+    const items = payload.map((item) => underAllNames(item, fields))
+    return items.every((item, nth) => item === payload[nth]) ? payload : items
+  }
   let result = payload as Record<string, unknown>
   for (const names of fields) {
     const stored = names.find((name) => Object.hasOwn(result, name))

@@ -1,13 +1,15 @@
 // Encodes stored events as EventfoldDB's RecordedEvent message.
 import { bareEvent, storedBytes } from '../../log/read/event.js'
+import { renamedPayload } from '../../log/read/served-payload.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { delimitedSize, type ProtoWriter, uint64Size } from '../grpc/protobuf.js'
 import { UUID_LENGTH } from './uuids.js'
 
-/** Writes an event of a stream as field 1, where all responses have it. Payload and metadata are the stored bytes. */
+/** Writes an event of a stream as field 1, where all responses have it. */
 export function writeEvent(writer: ProtoWriter, given: RecordedEvent): void {
   const event = bareEvent(given)
-  const { payload, metadata } = storedBytes(event)
+  const { payload: stored, metadata } = storedBytes(event)
+  const payload = renamedPayload(event) ?? stored
   const { fact, version, position } = event
   const factLength = Buffer.byteLength(fact)
   const recordedAt = Math.floor(event.recordedAtUs / 1000)

@@ -1,5 +1,6 @@
 // Tracks a server's open streams of server-sent events, and shares encoded events between them.
 import { writeLine } from '../../features/transfer/ndjson.js'
+import { renamedFieldsOf } from '../../log/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 // The cache holds this many messages, each of up to this many characters.
@@ -27,9 +28,9 @@ export class Followers {
   }
 
   messageOf(event: RecordedEvent, isLimited: boolean, write = writeLine): string {
-    // An event is encoded alike for all subscribers, with two exceptions: a redaction changes it, and a limited token
-    // may get its `previousLink` blanked.
-    const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
+    // An event is encoded alike for all subscribers, unless a redaction or a rename changes it. A limited token
+    // may also get its `previousLink` blanked.
+    const isShared = this.#ends.size > 1 && !event.redacted && !isLimited && !renamedFieldsOf(event)
     // The two forms of a line are kept under different keys.
     const key = write === writeLine ? event.position : -1 - event.position
     const kept = isShared ? this.#messages.get(key) : undefined

@@ -176,7 +176,11 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'payloadIs?': { type: 'string', enum: ['bytes'] },
     'payloadText?': about(
       TEXT,
-      'The stored text of JSON with line breaks, if Accept has payload=exact.',
+      'The stored text of JSON with line breaks or renamed fields, if Accept has payload=exact.',
+    ),
+    'stored?': about(
+      { type: 'object' },
+      'Has the stored payload, if payload has a renamed field under further names.',
     ),
     'metadata?': {},
     'metadataIs?': { type: 'string', enum: ['json'] },

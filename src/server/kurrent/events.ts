@@ -5,6 +5,7 @@ import { BYTES_TYPE, DECLARED_JSON, JSON_TYPE, kindOf } from '../../log/codec/pa
 import { hasJson, knownAsJson } from '../../log/codec/unreadable.js'
 import { uuidFrom } from '../../log/codec/uuid.js'
 import { bareEvent, storedBytes } from '../../log/read/event.js'
+import { renamedPayload } from '../../log/read/served-payload.js'
 import { PAYLOAD_KIND } from '../../native/layouts.js'
 import type { NewEvent, RecordedEvent } from '../../types/index.js'
 import { NO_BYTES } from '../grpc/protobuf.js'
@@ -90,7 +91,7 @@ export function recordOf(given: RecordedEvent, hasStructuredIds: boolean): Event
     commit,
     properties: propertiesOf(event, fact, isCalledJson),
     metadata,
-    data: payload,
+    data: renamedPayload(event) ?? payload,
   }
 }
 
