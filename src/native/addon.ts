@@ -202,7 +202,7 @@ export interface NativeNode {
   leave(): Promise<void>
   /**
    * Validates up to this many waiting appends and commands as the next change, without writing anything.
-   * `keep()` or `lose()` must follow.
+   * `keep()`, `lose()` or `reject()` must follow.
    */
   propose(appends: number, commands: number): Promise<NativeProposal>
   /**
@@ -228,6 +228,10 @@ export interface NativeNode {
   keep(isConfirmed: boolean): void
   /** Records that the proposal did not reach the journal, so its work is validated again. */
   lose(): void
+  /** Fails the proposal's appends with `ERR_REFUSED`. Its other work is validated again. */
+  reject(): void
+  /** Whether the next waiting append must be proposed alone, and so cannot be forwarded. */
+  isNextAlone(): boolean
   /** Packs the waiting appends, to forward them to another node. `takeBack()` must follow. */
   lend(): Uint8Array
   /** Delivers the outcomes that the other node returned. Appends without an outcome wait again. */
@@ -367,6 +371,8 @@ export interface NativeProposal {
   readonly expires: boolean
   /** Whether any outcome reports stored events, from this change or an earlier one. */
   readonly hasReceipts: boolean
+  /** If the events are those of an append that must be alone, that append's sequence number. */
+  readonly alone?: number | undefined
 }
 
 /** A compressed range of a file. */

@@ -47,6 +47,11 @@ export const APPEND_FLAG = {
   refused: 16,
   /** Its caller has aborted it. The engine treats it as refused, and a client need not send it at all. */
   withdrawn: 32,
+  /**
+   * A node proposes it without other appends, and never forwards it, because it must commit together with
+   * something else. It cannot have a retry header, so no other process can send it.
+   */
+  alone: 64,
 } as const
 
 /**

@@ -69,6 +69,9 @@ layouts! {
         REFUSED = 16,
         /// Its caller has aborted it. The engine treats it as refused, and a client need not send it at all.
         WITHDRAWN = 32,
+        /// A node proposes it without other appends, and never forwards it, because it must commit together with
+        /// something else. It cannot have a retry header, so no other process can send it.
+        ALONE = 64,
     }
     /// The guard of a command's append. Its first five fields are f64, and -1 if they are not to be checked. The facts of
     /// the command's fold follow, a text each.

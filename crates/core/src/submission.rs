@@ -121,6 +121,11 @@ pub(crate) fn split(submission: &[u8]) -> Option<Vec<(u32, std::ops::Range<usize
     Some(parts)
 }
 
+/// Returns the sequence number of a packed append if it must be proposed alone.
+pub(crate) fn sequence_if_alone(bytes: &[u8]) -> Option<u32> {
+    (u8_at(bytes, append::FLAGS) & append_flag::ALONE != 0).then(|| u32_at(bytes, append::SEQUENCE))
+}
+
 /// Writes the length of an append, put together from parts, into its header.
 pub fn set_length(append: &mut [u8]) {
     let bytes = u32::try_from(append.len()).unwrap_or(u32::MAX);
@@ -232,7 +237,9 @@ impl<'a> Append<'a> {
         let retry_header = has_retry_header
             .then(|| RetryHeader::read(&mut reader, flags & append_flag::REPEATED != 0))
             .flatten();
-        let complete = reader.remaining() == 0 && retry_header.is_some() == has_retry_header;
+        let complete = reader.remaining() == 0
+            && retry_header.is_some() == has_retry_header
+            && !(has_retry_header && flags & append_flag::ALONE != 0);
         let mut append = Self {
             events: list,
             expected,

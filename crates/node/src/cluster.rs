@@ -37,13 +37,24 @@ pub struct NativeProposal {
     pub expires: bool,
     /// Whether any outcome reports stored events, from this change or an earlier one.
     pub has_receipts: bool,
+    /// If the events are those of an append that must be alone, that append's sequence number.
+    pub alone: Option<u32>,
 }
 
 fn proposal(one: Proposal) -> NativeProposal {
-    let Proposal { change, taken, is_empty, has_appends, expires, has_receipts } = one;
+    let Proposal { change, taken, is_empty, has_appends, expires, has_receipts, alone } = one;
     let (appends, decisions) = (taken.appends as u32, taken.commands as u32);
     let change = change.into();
-    NativeProposal { change, appends, decisions, is_empty, has_appends, expires, has_receipts }
+    NativeProposal {
+        change,
+        appends,
+        decisions,
+        is_empty,
+        has_appends,
+        expires,
+        has_receipts,
+        alone,
+    }
 }
 
 fn changed_json(values: Vec<ChangedValue>) -> String {
@@ -155,7 +166,7 @@ impl NativeNode {
     }
 
     /// Validates up to this many waiting appends and commands as the next change, without writing anything.
-    /// `keep()` or `lose()` must follow.
+    /// `keep()`, `lose()` or `reject()` must follow.
     #[napi(catch_unwind, ts_return_type = "Promise<NativeProposal>")]
     pub fn propose<'env>(
         &self,
@@ -212,6 +223,18 @@ impl NativeNode {
     #[napi(catch_unwind)]
     pub fn lose(&self) -> Result<()> {
         self.now(|node| node.lose())
+    }
+
+    /// Fails the proposal's appends with `ERR_REFUSED`. Its other work is validated again.
+    #[napi(catch_unwind)]
+    pub fn reject(&self) -> Result<()> {
+        self.now(|node| node.reject())
+    }
+
+    /// Whether the next waiting append must be proposed alone, and so cannot be forwarded.
+    #[napi(catch_unwind)]
+    pub fn is_next_alone(&self) -> Result<bool> {
+        self.now(|node| node.is_next_alone())
     }
 
     /// Packs the waiting appends, to forward them to another node. `take_back()` must follow.

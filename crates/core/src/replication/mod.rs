@@ -116,6 +116,17 @@ impl<'a> Node<'a> {
         self.backlog.requeue_proposed();
     }
 
+    /// Reports that the proposal's appends must not be stored. They fail with [`Error::Refused`],
+    /// and its other work is validated again.
+    pub fn reject(self) {
+        self.backlog.reject_proposed();
+    }
+
+    /// Whether the next append must be proposed alone, and so cannot be forwarded.
+    pub fn is_next_alone(self) -> bool {
+        self.backlog.is_next_alone()
+    }
+
     /// Reports that the proposal was applied, or changes nothing. If the journal confirmed it, its
     /// outcomes are delivered, after those of earlier unconfirmed proposals.
     pub fn keep(self, is_confirmed: bool) {

@@ -24,11 +24,13 @@ pub struct Proposal {
     pub expires: bool,
     /// Whether an outcome says that events are stored, by this change or an earlier one.
     pub has_receipts: bool,
+    /// If its events are those of an append that must be alone, that append's sequence number.
+    pub alone: Option<u32>,
 }
 
 impl Node<'_> {
     /// Validates queued work as the next change. Nothing is written, and no outcome is delivered.
-    /// The caller must then call [`Node::keep`] or [`Node::lose`].
+    /// The caller must then call [`Node::keep`], [`Node::lose`] or [`Node::reject`].
     pub fn propose(self, most: Lanes) -> Result<Proposal> {
         let (applied, own) = (*self.part.applied.lock(), self.writer.extent().0);
         if applied != own {
@@ -87,6 +89,8 @@ impl Node<'_> {
             }
         };
         let tried = self.writer.try_appends(&packed, tombstone)?;
+        let has_appends = tried.events > 0 && !tried.has_tombstone;
+        let alone = appends.first().and_then(|(_, task)| task.alone()).filter(|_| has_appends);
         let is_stored = |receipt: &Receipt| receipt.positions.is_some();
         let has_receipts = tried.outcomes.iter().flatten().any(is_stored);
         let appends = if tombstone.is_some() { 0 } else { tried.outcomes.len() };
@@ -106,9 +110,10 @@ impl Node<'_> {
             change: change::finish(tried.commit, &values),
             taken: Lanes { appends, commands: outcomes.len() - appends },
             is_empty: tried.is_empty && values.is_empty(),
-            has_appends: tried.events > 0 && !tried.has_tombstone,
+            has_appends,
             expires: expiry.is_some(),
             has_receipts,
+            alone,
         };
         Ok(self.backlog.set_outcomes(outcomes).then_some(proposal))
     }

@@ -17,7 +17,9 @@ use crate::change::Command;
 use crate::error::{Error, Result};
 use crate::monotonic;
 use crate::outcome::{Outcome, OutcomeSink};
-use crate::submission::{RetryContext, as_repeated, is_repeated, pack_for_forwarding};
+use crate::submission::{
+    RetryContext, as_repeated, is_repeated, pack_for_forwarding, sequence_if_alone,
+};
 
 /// An append or a command that waits to be replicated.
 #[derive(Debug)]
@@ -31,6 +33,12 @@ impl Task {
     pub(crate) fn append(&self) -> Option<Result<&[u8]>> {
         let Self::Append(bytes) = self else { return None };
         Some(bytes.as_deref().map_err(Error::clone))
+    }
+
+    /// Returns the sequence number of an append that must be proposed alone.
+    pub(crate) fn alone(&self) -> Option<u32> {
+        let Self::Append(Ok(bytes)) = self else { return None };
+        sequence_if_alone(bytes)
     }
 
     /// Estimates the maximum number of bytes that the task adds to a change.
@@ -193,17 +201,27 @@ impl Backlog {
         (lanes, entries.appends.len() + entries.commands.len())
     }
 
+    /// Whether the first waiting append must be proposed alone.
+    pub(crate) fn is_next_alone(&self) -> bool {
+        let entries = self.entries.lock();
+        let next = entries.appends.iter().find(|entry| entry.is_waiting());
+        next.is_some_and(|entry| entry.task.alone().is_some())
+    }
+
     /// Returns the first waiting commands and appends that fit into `room` bytes. The first task is
-    /// returned whatever its size.
+    /// returned whatever its size. An append that must be alone is never returned with another.
     pub(crate) fn take(&self, most: Lanes, room: usize) -> (TaskBatch, TaskBatch) {
         let entries = self.entries.lock();
         let mut used = 0;
         let mut take = |lane: &VecDeque<Entry>, most| {
             let waiting = lane.iter().filter(|entry| entry.is_waiting()).take(most);
+            let (mut count, mut has_alone) = (0, false);
             let fitting = waiting.take_while(|entry| {
                 let is_first = used == 0;
                 used += entry.task.bytes();
-                is_first || used <= room
+                count += 1;
+                has_alone |= entry.task.alone().is_some();
+                (is_first || used <= room) && (count == 1 || !has_alone)
             });
             fitting.map(|entry| (entry.serial, Arc::clone(&entry.task))).collect()
         };
@@ -234,6 +252,16 @@ impl Backlog {
         });
     }
 
+    /// Like `requeue_proposed`, but fails the item's appends with [`Error::Refused`].
+    pub(crate) fn reject_proposed(&self) {
+        for entry in &mut self.entries.lock().appends {
+            if matches!(entry.stage, Stage::Validated(_)) {
+                entry.stage = Stage::Done(Err(Error::Refused));
+            }
+        }
+        self.requeue_proposed();
+    }
+
     /// Records that the proposed item is in the journal. Its outcomes are delivered once the
     /// journal has confirmed that.
     pub(crate) fn keep(&self, is_confirmed: bool) {
@@ -255,14 +283,16 @@ impl Backlog {
     }
 
     /// Packs the first waiting appends for forwarding to another node. Each gets a retry header, so
-    /// that it is stored only once, whichever node validates it in the end.
+    /// that it is stored only once, whichever node validates it in the end. It stops at an append
+    /// that must be alone.
     pub(crate) fn forward(&self, retry_context: &RetryContext<'_>, room: usize) -> Vec<u8> {
         let mut entries = self.entries.lock();
         let mut packed = Vec::new();
         for entry in entries.appends.iter_mut().filter(|entry| entry.is_waiting()) {
             match &*entry.task {
                 Task::Append(Ok(bytes))
-                    if packed.is_empty() || packed.len() + bytes.len() <= room =>
+                    if entry.task.alone().is_none()
+                        && (packed.is_empty() || packed.len() + bytes.len() <= room) =>
                 {
                     let forwarded = pack_for_forwarding(bytes, entry.serial, retry_context);
                     packed.extend_from_slice(&forwarded);

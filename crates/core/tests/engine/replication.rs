@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tetralog_core::fs::DiskFs;
+use tetralog_core::layouts::{append, append_flag};
 use tetralog_core::{
     AppendOptions, Compaction, Condition, Error, Expected, Extent, FencingToken, Filter,
     JournalFault, Lanes, ManualHost, NewEvent, Outcome, OutcomeSink, Proposal, ReadSpec, Removal,
@@ -67,6 +68,13 @@ impl Member {
 
     fn add(&self, entity: &str, payload: &[u8]) {
         self.submit(&[event(entity, "f", payload)], &AppendOptions::default());
+    }
+
+    fn add_alone(&self, entity: &str, sequence: u8) {
+        let mut bytes = packed(&[event(entity, "f", b"")], &AppendOptions::default());
+        bytes[append::FLAGS] |= append_flag::ALONE;
+        bytes[append::SEQUENCE] = sequence;
+        self.store.submit(bytes, Arc::clone(&self.outcomes) as _, false).unwrap();
     }
 
     fn propose(&self) -> Proposal {
@@ -360,6 +368,44 @@ fn an_append_that_its_lender_has_refused_is_not_stored_by_the_other_node() {
     other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
     other.put(&[&one]);
     assert_eq!(one.store.head().unwrap(), Some(0));
+}
+
+#[test]
+fn an_append_that_must_be_alone_has_a_change_of_its_own_and_can_be_rejected() {
+    let one = Member::new();
+    let node = one.store.node().unwrap();
+    one.add("before", b"");
+    one.add_alone("rejected", 7);
+    one.add_alone("stored", 8);
+    one.add("after", b"");
+    for alone in [None, Some(7), Some(8), None] {
+        let proposal = one.propose();
+        assert_eq!((proposal.taken.appends, proposal.alone), (1, alone));
+        if alone == Some(7) {
+            node.reject();
+        } else {
+            one.apply(&proposal.change).unwrap();
+            node.keep(true);
+        }
+    }
+    assert_eq!(one.codes(), ["ok", "ERR_REFUSED", "ok", "ok"]);
+    assert_eq!(one.store.head().unwrap(), Some(2));
+}
+
+#[test]
+fn an_append_that_must_be_alone_is_neither_lent_nor_taken_from_another_process() {
+    let (one, other) = (Member::new(), Member::new());
+    let node = one.store.node().unwrap();
+    one.add("before", b"");
+    one.add_alone("alone", 7);
+    one.add("after", b"");
+    assert!(!node.is_next_alone());
+    let mut lent = node.forward();
+    assert!(node.is_next_alone() && node.forward().is_empty());
+    lent[append::FLAGS] |= append_flag::ALONE;
+    other.store.submit(lent, Arc::clone(&other.outcomes) as _, false).unwrap();
+    other.put(&[]);
+    assert_eq!(other.codes(), ["ERR_INVALID_ARGUMENT"]);
 }
 
 #[test]
