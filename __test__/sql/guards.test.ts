@@ -5,8 +5,9 @@ import { setImmediate } from 'node:timers/promises'
 import sqlite from 'node-sqlite3-wasm'
 import { expect, test } from 'vitest'
 import type { RecordedEvent } from '../../index.js'
+import { TransactionControl } from '../../src/base/sql/transaction-control.js'
+import { misuse } from '../../src/sql/misuse.js'
 import { isOutage } from '../../src/sql/outages.js'
-import { TransactionControl } from '../../src/sql/transaction-control.js'
 import { gate } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, temporaryFolder } from '../helpers/stores.js'
@@ -24,7 +25,9 @@ test.each([
   'CREATE TRIGGER t AFTER INSERT ON a BEGIN SELECT 1; SELECT 2; END; SELECT 3',
   'CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END',
   'ROLLBACK TRANSACTION TO a',
-])('%j is sent as it is', (text) => expect(new TransactionControl(false).checked(text)).toBe(text))
+])('%j is sent as it is', (text) =>
+  expect(new TransactionControl(false, misuse).checked(text)).toBe(text),
+)
 
 test.each([
   'abort',
@@ -33,7 +36,9 @@ test.each([
   { text: 'rollback' },
   'BEGIN; BEGIN',
 ])('%j is refused', (text) =>
-  expect(() => new TransactionControl(false).checked(text)).toThrow('reset, apply or remove'),
+  expect(() => new TransactionControl(false, misuse).checked(text)).toThrow(
+    'reset, apply or remove',
+  ),
 )
 
 /** A part of a Drizzle statement. Its text is a string in Drizzle 1.0, and a list of strings in earlier versions. */
@@ -46,7 +51,7 @@ test.each([['COMMIT'], [['COMMIT']]])(
   '%j is refused as text from Drizzle, but not as a parameter',
   (value) => {
     const check = (kind: string) => () =>
-      new TransactionControl(false).checked({ queryChunks: [chunkOf(kind, value)] })
+      new TransactionControl(false, misuse).checked({ queryChunks: [chunkOf(kind, value)] })
     expect(check('StringChunk')).toThrow('reset, apply or remove')
     expect(check('Param')).not.toThrow()
   },

@@ -72,14 +72,14 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
    * them.
    *
    * @param events The events. They cannot have `encrypt`.
-   * @param options The expected version, conditions, durability and abort signal.
+   * @param options The expected version, conditions, durability and abort signal. A client refuses `transaction`.
    * @returns The receipt, with the positions and versions of the events.
    * @throws {TetralogError} The errors of `Store.append()`, and ERR_UNREACHABLE. If `written` is `'unknown'`, the
    *   events may have been stored. You can then repeat the call safely only if they have an `id`.
    */
   append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
-    options?: AppendOptions,
+    options?: AppendOptions<Events>,
   ): Promise<Receipt>
 
   /**

@@ -65,6 +65,7 @@ export class CallOrder {
     { batch, signal, subject }: OrderOptions = {},
   ): Promise<T> {
     this.#session.refuseIfClosed()
+    this.#queue.transactions?.refuseInside()
     // Setting a value needs no reads, so it registers no shutdown step, and a closing store can refuse further calls at
     // once.
     const ended = batch === 'meta' ? undefined : this.#shutdown.begin('commands')

@@ -15,10 +15,10 @@ import type {
 import { NO_TRANSACTION } from './adapter.js'
 import { nextTurn } from './interceptor.js'
 import { type Location, locate, signedWith, TABLE } from './location.js'
+import { misuse } from './misuse.js'
 import { isOutage } from './outages.js'
 import { Program } from './program.js'
 import { drive, type Row, rowsOf, type SqlDriver, select, write } from './steps.js'
-import { misuse } from './transaction-control.js'
 
 const COLUMNS = `(
   name varchar(200) PRIMARY KEY,

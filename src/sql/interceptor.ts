@@ -3,16 +3,13 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { coded } from '../base/errors.js'
 import { setImmediate } from '../base/platform.js'
 import type { ProgramFault } from '../base/projection-target.js'
+import type { DriverMethod } from '../base/sql/guarded-client.js'
+import { hasThenable, isPlainPromise, isUnsent, RETURNED_UNSENT } from '../base/sql/results.js'
+import { TransactionControl } from '../base/sql/transaction-control.js'
 import { isThenable } from '../base/thenable.js'
-import {
-  type DriverMethod,
-  type Gate,
-  intercepted,
-  isPlainPromise,
-  isPostgresClient,
-} from './proxies.js'
+import { misuse } from './misuse.js'
+import { type Gate, intercepted, isPostgresClient } from './proxies.js'
 import type { SqlDriver } from './steps.js'
-import { misuse, TransactionControl } from './transaction-control.js'
 
 const LATE =
   'ran a statement after its transaction had ended, so the tables may lack that write. Await everything that they start, and raise the revision to rebuild the tables'
@@ -28,16 +25,6 @@ const FOREIGN =
 const WATCHED_WAITS = 16
 
 export const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
-
-/** Whether a result is a query of Kysely, or a list with one. */
-const isUnsent = (result: unknown): boolean =>
-  Array.isArray(result)
-    ? result.some(isUnsent)
-    : typeof (result as { toOperationNode?: unknown } | undefined)?.toOperationNode === 'function'
-
-/** Whether a result is a thenable, or a list with one. The queries of some drivers start only when they are awaited. */
-const hasThenable = (result: unknown): boolean =>
-  isThenable(result) || (Array.isArray(result) && result.some(hasThenable))
 
 /** What an interceptor knows of its transaction. */
 export interface TransactionInfo {
@@ -123,7 +110,7 @@ export class Interceptor<Sql> implements Gate {
     interceptor.#scope = {
       ...transaction,
       owner,
-      control: new TransactionControl(transaction.isReset),
+      control: new TransactionControl(transaction.isReset, misuse),
       hasContext: interceptor.#hasWaited || isPostgres,
       waits: 0,
     }
@@ -246,7 +233,7 @@ export class Interceptor<Sql> implements Gate {
 
   #check(result: unknown): void {
     this.#throwIfEnded()
-    if (isUnsent(result)) throw misuse('returned a query without running it: call its execute()')
+    if (isUnsent(result)) throw misuse(RETURNED_UNSENT)
   }
 
   #throwIfEnded(): void {

@@ -1,18 +1,15 @@
 // Wraps a connection, and the statements and query builders that come from it, so that every call passes an interceptor.
 import { isTemporal } from '../base/lost-in-json.js'
+import { type DriverMethod, guardedClient, type StatementGate } from '../base/sql/guarded-client.js'
+import { isPlainPromise } from '../base/sql/results.js'
+import { controlIn } from '../base/sql/transaction-control.js'
 import { isDateValue } from '../base/validate/clock.js'
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
-import { controlIn, misuse } from './transaction-control.js'
+import { misuse } from './misuse.js'
 
-export type DriverMethod = (...args: unknown[]) => unknown
-
-export interface Gate {
+export interface Gate extends StatementGate {
   /** The writes that a query builder has begun to build, and has not run. */
   readonly unsent: Set<object>
-  /** Throws unless the connection may be used now. Returns `statement` as it is to be sent. */
-  admit(statement?: unknown): unknown
-  /** Makes an admitted call. */
-  send(method: DriverMethod, self: unknown, args: unknown[]): unknown
 }
 
 /** The methods of a connection that take a statement. */
@@ -45,12 +42,6 @@ const COMPLETED_BY = new Map<unknown, RegExp>([
 const USES_BUILDER = new Set<unknown>(['prepare', 'getSQL', 'stream'])
 /** The methods that only free something, which is allowed at any time. */
 const FREES = new Set<unknown>(['finalize', 'return', Symbol.dispose])
-
-const ignore = (): void => {}
-
-/** Subclasses are left out, because some drivers run their statement only once `then()` is called. */
-export const isPlainPromise = (value: unknown): value is Promise<unknown> =>
-  (value as object | undefined)?.constructor?.name === 'Promise'
 
 /** Whether a result may be able to run statements, as opposed to being data. */
 function isHandle(value: unknown): value is object {
@@ -200,35 +191,13 @@ class Wrapper implements ProxyHandler<object> {
 export const isPostgresClient = (connection: unknown): connection is PostgresClient =>
   typeof Object(connection).escapeIdentifier === 'function'
 
-/** A client of `pg` runs everything through `query()`, which reports errors to a promise or a callback. */
-function interceptedClient(gate: Gate, client: PostgresClient): PostgresClient {
-  function query(...args: unknown[]): unknown {
-    let result: unknown
-    try {
-      args[0] = gate.admit(args[0])
-      result = gate.send(client.query as DriverMethod, client, args)
-    } catch (error) {
-      const callback = args.at(-1)
-      if (typeof callback === 'function') return void Promise.resolve().then(() => callback(error))
-      if ('submit' in Object(args[0])) throw error
-      result = Promise.reject(error)
-    }
-    // A failure aborts the transaction, so it is reported even if the program does not await it.
-    if (isPlainPromise(result)) result.catch(ignore)
-    return result
-  }
-  function release(): never {
-    throw misuse('released its connection: leave that to the projection')
-  }
-  return new Proxy(client, {
-    get: (_, name) =>
-      name === 'query' ? query : name === 'release' ? release : Reflect.get(client, name),
-  })
+function release(): never {
+  throw misuse('released its connection: leave that to the projection')
 }
 
 /** Returns an object with the type and the behaviour of `connection`. */
 export function intercepted<Sql>(gate: Gate, connection: Sql): Sql {
   if (Object(connection) !== connection) return connection
-  if (isPostgresClient(connection)) return interceptedClient(gate, connection) as Sql
+  if (isPostgresClient(connection)) return guardedClient(gate, connection, release)
   return new Wrapper(gate, connection as object, true).proxy as Sql
 }

@@ -35,7 +35,7 @@ export interface Delivery<Events extends EventType = AnyEvents> {
    */
   append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
     events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
-    options?: AppendOptions & { readonly step?: string | undefined },
+    options?: AppendOptions<Events> & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**
    * Runs a command like {@link Store.execute}, but only once for this consumer, event and entity. If the handler runs

@@ -172,7 +172,8 @@ export type CheckedDecision<
 export type Awaitable<T> = T | Promise<T>
 
 /** The options of {@link Store.execute}. */
-export interface ExecuteOptions extends Omit<AppendOptions, 'expect'> {
+export interface ExecuteOptions<Events extends EventType = AnyEvents>
+  extends Omit<AppendOptions<Events>, 'expect'> {
   /**
    * A UUID that serves as the command's idempotency key. If a command with this id has already appended events,
    * nothing more is stored, and the result has the current state and the original receipt with `duplicate: true`.
@@ -240,7 +241,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
     decide: (state: S, head: number) => D | Promise<D>,
-    options?: Omit<ExecuteOptions, 'unless'>,
+    options?: Omit<ExecuteOptions<Events>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
    * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
@@ -261,7 +262,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     entity: string,
     decide: (state: S, version: number) => D | Promise<D>,
-    options?: ExecuteOptions,
+    options?: ExecuteOptions<Events>,
   ): Promise<Executed<S>>
   /**
    * Runs a command over all events that match a query. It loads their state, calls `decide`, and appends the returned
@@ -278,7 +279,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
     over: Query<E> | readonly Filter[],
     decide: (state: S, head: number) => D | Promise<D>,
-    options?: Omit<ExecuteOptions, 'unless'>,
+    options?: Omit<ExecuteOptions<NoInfer<E>>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
    * Runs a command over all events that match a query. It loads their state, calls `decide`, and appends the returned
@@ -295,7 +296,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: Fold<S, StoreEvents<Events>>,
     over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
     decide: (state: S, head: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name, 'id'>>,
-    options?: Omit<ExecuteOptions, 'unless'>,
+    options?: Omit<ExecuteOptions<Events>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
    * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
@@ -311,7 +312,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
     entity: string,
     decide: (state: S, version: number) => D | Promise<D>,
-    options?: ExecuteOptions,
+    options?: ExecuteOptions<NoInfer<E>>,
   ): Promise<Executed<S>>
   /**
    * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
@@ -327,7 +328,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: Fold<S, StoreEvents<Events>>,
     entity: string,
     decide: (state: S, version: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name>>,
-    options?: ExecuteOptions,
+    options?: ExecuteOptions<Events>,
   ): Promise<Executed<S>>
   /**
    * The compiler explains an invalid call by the last overload alone. This one adapts to both kinds of command, so that
@@ -355,7 +356,9 @@ export interface Execute<Events extends EventType = AnyEvents> {
         [Over] extends [object] ? 'id' : 'entity' | 'expect' | 'id'
       >
     >,
-    options?: [Over] extends [object] ? Omit<ExecuteOptions, 'unless'> : ExecuteOptions,
+    options?: [Over] extends [object]
+      ? Omit<ExecuteOptions<Events>, 'unless'>
+      : ExecuteOptions<Events>,
   ): Promise<Executed<S>>
 }
 

@@ -10,7 +10,7 @@ import {
   optionalSignal,
   refuseUnknownKeys,
 } from '../../base/validate/options.js'
-import { APPEND, EXPECT } from '../../native/layouts.js'
+import { APPEND, APPEND_FLAG, EXPECT } from '../../native/layouts.js'
 import type { Packer } from '../codec/packer.js'
 import { type ConditionHook, writeConditions } from './conditions.js'
 import { durabilityNumber } from './durability.js'
@@ -21,8 +21,21 @@ import {
   requireVersionMap,
 } from './expectation.js'
 import { type Guard, writeGuard } from './guard.js'
+import { setFlag } from './packed.js'
 
-export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal'] as const
+export const APPEND_OPTIONS = ['expect', 'unless', 'durability', 'signal', 'transaction'] as const
+
+/** Replaces the function in the option `transaction` once that has run. */
+export const IN_TRANSACTION = Symbol('in transaction')
+
+/** An error from a getter is ignored here, because packing reports it later. */
+export function transactionIn(options: unknown): unknown {
+  try {
+    return (options as { readonly transaction?: unknown } | undefined)?.transaction
+  } catch {
+    return undefined
+  }
+}
 
 /**
  * Packs the options into an append's header and the bytes that follow it, and stores the signal in `append`. Returns
@@ -40,13 +53,22 @@ export function writeOptions(
     const advice = isVersion ? `: pass { expect: ${describe(options)} }` : ''
     throw invalidArgument('options', `must be a plain object, not ${describe(options)}${advice}`)
   }
-  const { expect, unless, durability, signal } = options as Fields<(typeof APPEND_OPTIONS)[number]>
+  const { expect, unless, durability, signal, transaction } = options as Fields<
+    (typeof APPEND_OPTIONS)[number]
+  >
   const read =
     (expect === undefined ? 0 : 1) +
     (unless === undefined ? 0 : 1) +
     (durability === undefined ? 0 : 1) +
-    (signal === undefined ? 0 : 1)
+    (signal === undefined ? 0 : 1) +
+    (transaction === undefined ? 0 : 1)
   if (hasMoreKeys(options, read)) refuseUnknownKeys(options, 'options', APPEND_OPTIONS)
+  if (transaction === IN_TRANSACTION) setFlag(packer.bytes, header, APPEND_FLAG.alone)
+  else if (transaction !== undefined)
+    throw invalidArgument(
+      'options.transaction',
+      'cannot be used here: use await append() or execute()',
+    )
   if (signal !== undefined) {
     append.signal = optionalSignal(signal)
     if (append.signal?.aborted) throw appendAborted(append.signal.reason, false)

@@ -1,6 +1,5 @@
-// Finds the statements of `reset` and `apply` that would end the projection's transaction. That has to happen before
-// they are sent, because whatever is queued behind one would be committed on its own.
-import { coded } from '../base/errors.js'
+// Finds the statements of a program that would end a transaction which Tetralog owns. That has to happen before they are
+// sent, because whatever is queued behind one would be committed on its own.
 
 const MAY_CONTROL = /(?:^|[;\n/])\s*(?:begin|start|commit|end|rollback|abort)\b/i
 const QUOTED_OR_COMMENT =
@@ -11,12 +10,6 @@ const CONTROL =
 const BODY = /\b(?:trigger|function|procedure)\b[\s\S]*\bbegin\b/i
 const SAVEPOINT = 'SAVEPOINT tetralog_nested'
 const DRIZZLE_KIND = Symbol.for('drizzle:entityKind')
-
-export const misuse = (problem: string): Error =>
-  coded('ERR_INVALID_ARGUMENT', `The projection's reset, apply or remove ${problem}.`, {
-    argument: 'options',
-    suggestion: undefined,
-  })
 
 /** Returns a statement if it begins or ends a transaction. */
 export const controlIn = (statement: unknown): string | undefined =>
@@ -34,11 +27,13 @@ function builtText({ sql, queryChunks }: Record<string, unknown>): string {
 
 export class TransactionControl {
   readonly #mayCommit: boolean
+  readonly #misuse: (problem: string) => Error
   #isNested = false
 
-  /** A `reset` may commit, because it runs again unless it has finished. */
-  constructor(mayCommit: boolean) {
+  /** A projection's `reset` may commit, because it runs again unless it has finished. */
+  constructor(mayCommit: boolean, misuse: (problem: string) => Error) {
     this.#mayCommit = mayCommit
+    this.#misuse = misuse
   }
 
   /** Returns the statement to send, in which a nested transaction is a savepoint. Throws if it must not be sent. */
@@ -72,15 +67,16 @@ export class TransactionControl {
         return commit ? `RELEASE ${SAVEPOINT}` : `ROLLBACK TO ${SAVEPOINT}`
       }
       if (commit && this.#mayCommit) return original
-      throw misuse(
-        `ran ${control.trim().toUpperCase()}, which would end the projection's transaction: throw to roll it back, or use a savepoint`,
+      throw this.#misuse(
+        `ran ${control.trim().toUpperCase()}, which would end its transaction: throw to roll it back, or use a savepoint`,
       )
     })
     return statements.join(';')
   }
 
   #begin(): string {
-    if (this.#isNested) throw misuse('began two transactions at once: run one after the other')
+    if (this.#isNested)
+      throw this.#misuse('began two transactions at once: run one after the other')
     this.#isNested = true
     return SAVEPOINT
   }
