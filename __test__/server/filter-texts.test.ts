@@ -15,7 +15,7 @@ test('HTTP takes a star as a pattern, and the client does not', async () => {
 
   const client = connect(url)
   expect(await client.query({ entity: { prefix: 'user:' } }).count()).toBe(2)
-  expect(() => client.query({ entity: 'user:*' })).toThrow("{ prefix: 'user:' }")
+  expect(() => client.query({ entity: 'user:*' as string })).toThrow("{ prefix: 'user:' }")
   expect(() => client.query().scope('*')).toThrow('every scope')
   await expect(client.stream('user:*').toArray()).rejects.toThrow('no entity ends')
 })

@@ -3,10 +3,12 @@ import type {
   AnyEvents,
   AppendOptions,
   ClearFieldCheck,
+  ConditionCheck,
   ErasureCheck,
   EventType,
   Execute,
   Filter,
+  FilterCheck,
   FoldWithFacts,
   Loaded,
   LoadedOver,
@@ -77,9 +79,14 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
    * @throws {TetralogError} The errors of `Store.append()`, and ERR_UNREACHABLE. If `written` is `'unknown'`, the
    *   events may have been stored. You can then repeat the call safely only if they have an `id`.
    */
-  append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+  append<
+    E extends EventType = StoreEvents<Events>,
+    Name extends string = string,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
     events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
-    options?: AppendOptions<Events>,
+    options?: AppendOptions<Events> & ConditionCheck<Star, Key>,
   ): Promise<Receipt>
 
   /**
@@ -100,13 +107,22 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
    * @param filter One filter or several.
    * @param options The range of positions, the limit and the order.
    */
-  query<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
-    filter: F,
+  query<
+    const F extends OneOrMore<Filter<StoreEvents<Events>>>,
+    _,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
+    filter: F & FilterCheck<Star, Key>,
     options?: QueryOptions & Reads,
   ): Query<MatchingEvents<StoreEvents<Events>, F>>
   /** Reads the events that match, with the event type that you pass. Without a filter, all events match. */
-  query<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
-    filter?: OneOrMore<Filter<E>>,
+  query<
+    E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
+    filter?: OneOrMore<Filter<E>> & FilterCheck<Star, Key>,
     options?: QueryOptions & Reads,
   ): Query<E>
 
@@ -137,13 +153,22 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
   /**
    * Subscribes to the events that match a filter, or any filter of a list. The filter narrows the type of the events.
    */
-  subscribe<const F extends OneOrMore<Filter<StoreEvents<Events>>>, _>(
-    filter: F,
+  subscribe<
+    const F extends OneOrMore<Filter<StoreEvents<Events>>>,
+    _,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
+    filter: F & FilterCheck<Star, Key>,
     options?: SubscribeOptions & Reads,
   ): Subscription<MatchingEvents<StoreEvents<Events>, F>>
   /** Subscribes with the event type that you pass. Without a filter, all events match. */
-  subscribe<E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>>(
-    filter?: OneOrMore<Filter<E>>,
+  subscribe<
+    E extends EventType & Record<ErasureCheck<Events, E>, unknown> = StoreEvents<Events>,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
+    filter?: OneOrMore<Filter<E>> & FilterCheck<Star, Key>,
     options?: SubscribeOptions & Reads,
   ): Subscription<E>
 
@@ -166,9 +191,16 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
    * Computes a state from all events that match a query or a list of filters. It fails in the same cases as for an
    * entity.
    */
-  load<S, const F extends StoreEvents<Events>['fact'], _>(
+  load<
+    S,
+    const F extends StoreEvents<Events>['fact'],
+    _,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
     fold: FoldWithFacts<S, StoreEvents<Events>, F>,
-    over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
+    over: (Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[]) &
+      FilterCheck<Star, Key>,
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
   /** Computes an entity's state with a fold that has its own event type. */
@@ -178,9 +210,14 @@ export interface Client<Events extends EventType = AnyEvents, Reads = unknown> {
     options?: LoadOptions,
   ): Promise<Loaded<S>>
   /** Computes a state over a query or a list of filters, with a fold that has its own event type. */
-  load<S, E extends EventType = StoreEvents<Events>>(
+  load<
+    S,
+    E extends EventType = StoreEvents<Events>,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
     fold: StoreFold<Events, S, E>,
-    over: Query<E> | readonly Filter<NoInfer<E>>[],
+    over: (Query<E> | readonly Filter<NoInfer<E>>[]) & FilterCheck<Star, Key>,
     options?: LoadOptions,
   ): Promise<LoadedOver<S>>
 

@@ -9,7 +9,7 @@ import type {
   RecordedEvent,
   StoreEvents,
 } from './events.js'
-import type { Filter } from './filters.js'
+import type { ConditionCheck, Filter } from './filters.js'
 import type { Execute } from './folds.js'
 import type { UpToOptions, UpToTarget } from './following.js'
 import type { ClearFieldCheck } from './personal.js'
@@ -33,9 +33,15 @@ export interface Delivery<Events extends EventType = AnyEvents> {
    * @param options The options of an append, and `step`. If a handler appends more than once, pass a different `step`
    *   each time.
    */
-  append<E extends EventType = StoreEvents<Events>, Name extends string = string>(
+  append<
+    E extends EventType = StoreEvents<Events>,
+    Name extends string = string,
+    Star extends string | 0 = never,
+    Key extends PropertyKey = never,
+  >(
     events: OneOrMore<NewEvent<E> & ClearFieldCheck<StoreEvents<Events>, Name>>,
-    options?: AppendOptions<Events> & { readonly step?: string | undefined },
+    options?: AppendOptions<Events> &
+      ConditionCheck<Star, Key> & { readonly step?: string | undefined },
   ): Promise<Receipt>
   /**
    * Runs a command like {@link Store.execute}, but only once for this consumer, event and entity. If the handler runs

@@ -65,6 +65,71 @@ export interface JsonMatch {
   readonly [member: string]: Scalar | readonly (Scalar | ExactNumber)[] | JsonMatch
 }
 
+/** The operators of other databases, which a {@link JsonMatch} does not have. */
+type Operator = `$${
+  | ('eq' | 'ne' | 'neq' | 'gt' | 'gte' | 'lt' | 'lte' | 'in' | 'nin' | 'notIn' | 'between')
+  | (
+      | 'not'
+      | 'and'
+      | 'or'
+      | 'nor'
+      | 'exists'
+      | 'regex'
+      | 'like'
+      | 'ilike'
+      | 'startsWith'
+      | 'endsWith'
+    )
+  | ('contains' | 'includes' | 'all' | 'elemMatch' | 'size' | 'mod' | 'expr' | 'where')}`
+
+/** Lets the compiler infer the names in a {@link JsonMatch}, down to three levels. */
+type NamesIn<Key extends PropertyKey, Below = unknown> = { readonly [_ in Key]?: unknown } & Below
+type NestedNames<Key extends PropertyKey> = NamesIn<
+  Key,
+  Record<string, NamesIn<Key, Record<string, NamesIn<Key>>>>
+>
+
+/** Lets the compiler infer a filter's entities that end in a star, and its names of fields. */
+interface FilterTexts<Star extends string | 0, Key extends PropertyKey> {
+  readonly entity?: OneOrMore<`${Star}*`>
+  readonly payload?: NestedNames<Key>
+  readonly metadata?: NestedNames<Key>
+}
+
+/** The advice for each mistake. `Star` includes 0 only if nothing was inferred, as in `Parameters<>`. */
+type FilterAdvice<Star extends string | 0, Key extends PropertyKey> =
+  | (0 extends Star
+      ? never
+      : Star extends string
+        ? `write { prefix: '${Star}' } instead of '${Star}*'`
+        : never)
+  | (Key extends Operator
+      ? `'${Key}' is an operator, but a filter tests only for a value or for one of a list`
+      : Key extends `${string}\\.${string}`
+        ? never
+        : Key extends `${string}.${string}`
+          ? `write nested objects instead of '${Key}', or a backslash before the dot`
+          : never)
+
+/**
+ * Refuses an entity that ends in `*`, a name with a dot and an operator, if they are written out. It accepts anything else.
+ * Only those texts are inferred, and not the whole filter, because the compiler could not check that in generic code.
+ */
+export type FilterCheck<Star extends string | 0, Key extends PropertyKey> = [
+  FilterAdvice<Star, Key>,
+] extends [never]
+  ? NonNullable<unknown>
+  : { readonly mistake: FilterAdvice<Star, Key> } & (`${Star}*` | OneOrMore<FilterTexts<Star, Key>>)
+
+/** Like {@link FilterCheck}, for the options of an append. */
+export type ConditionCheck<Star extends string | 0, Key extends PropertyKey> = [
+  FilterAdvice<Star, Key>,
+] extends [never]
+  ? NonNullable<unknown>
+  : { readonly mistake: FilterAdvice<Star, Key> } & {
+      readonly unless?: OneOrMore<{ readonly match: OneOrMore<FilterTexts<Star, Key>> }>
+    }
+
 /**
  * Selects events. An event must match every key of the filter. Where a key has an array, the event must match one of
  * its items, so an empty array matches nothing. A key that is `undefined` is rejected, because ignoring it would match

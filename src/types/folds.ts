@@ -312,7 +312,8 @@ export interface Execute<Events extends EventType = AnyEvents> {
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
     entity: string,
     decide: (state: S, version: number) => D | Promise<D>,
-    options?: ExecuteOptions<NoInfer<E>>,
+    // A condition may name facts that the fold does not have.
+    options?: Omit<ExecuteOptions<NoInfer<E>>, 'unless'> & Pick<ExecuteOptions, 'unless'>,
   ): Promise<Executed<S>>
   /**
    * Runs a command on one entity. It loads the entity's state, calls `decide`, and appends the returned events unless
