@@ -28,7 +28,7 @@ const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
     catchUp cluster savedPlace writerStats writerProblems deleteDryRun undeleteDryRun refuseLostState mayOwnPurged readTableChanges awaitConsumer getConsumer
-    flushConsumer revealErrors readClock getConsumers stateGetMany
+    refuseCorrected flushConsumer revealErrors readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
     readEncryptedRanges readUnpurged readSetAside journalUntil copiesUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection

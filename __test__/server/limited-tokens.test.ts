@@ -152,6 +152,7 @@ const RPC_ALLOWED: Record<string, [args: unknown, result: unknown]> = {
   encryptDropped: [['fact', 'field'], undefined],
   refuseLostState: [{ key: 'any', hasState: false }, undefined],
   mayOwnPurged: [[{}], false],
+  refuseCorrected: [{ entity: OTHER, fold: 'any' }, undefined],
   noteNeed: [{ by: 'stream', kind: 'order:' }, undefined],
   histories: [
     [
