@@ -3,10 +3,12 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { generateKey, Store } from '../../index.js'
+import { overdueCopies } from '../../src/features/encryption/awaited-copies.js'
 import { EVENT } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
+import { memoryVault, registered } from '../helpers/encryption.js'
 import { SIGNING } from '../helpers/keys.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { served } from '../server/servers.js'
@@ -220,6 +222,26 @@ test('erase(), rewrap() and rekey end them without being told', { tags: 'slow' }
   expect(await survives(ofVault, vault, () => store.rewrap(), addKey)).toBe(false)
   const signed = await bucket.open(SIGNING)
   expect(await survives(bucket, signed, () => signed.compact({ rekey: true }))).toBe(false)
+})
+
+test('an erasure that waits for them is a problem only while they are overdue', {
+  tags: 'slow',
+}, async () => {
+  const [bucket, folder, vault] = [new FolderBucket(), temporaryFolder(), await memoryVault()]
+  const plain = await bucket.open({}, folder)
+  await plain.append(registered('ada', 'a'))
+  await plain.close()
+  const personal = { registered: { subject: 'entity' } }
+  const encryption = { keys: generateKey(), vault, vaultIsBackedUp: true, personal }
+  const store = await bucket.open({ encryption } as never, folder)
+  await store.redact('ada', { upTo: 0 })
+  await store.compact()
+  const { until } = await store.erase('ada', { allowUnknown: true })
+  const later = () => overdueCopies(embeddedContextOf(store), Number(until) + 2 * DAY_MS)
+  expect(await store.problems()).toEqual([])
+  expect(await later()).toMatchObject([{ message: expect.stringContaining('restore points') }])
+  await store.compact(PURGE)
+  expect(await later()).toEqual([])
 })
 
 test('the filter of a deleted consumer is purged, if an earlier compaction had to keep it', {

@@ -1,13 +1,19 @@
 // An erasure says until when a journal has the person.
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
+import { overdueCopies } from '../../src/features/encryption/awaited-copies.js'
 import { erasure, keys, memoryVault, registered } from '../helpers/encryption.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { MemoryJournal } from './memory-journal.js'
 import { clusterOf, nodeOf } from './nodes.js'
 
 const personal = { registered: { subject: 'entity' } } as const
 const WAITING = { ...erasure(1, 'journal'), until: expect.any(Date) }
+
+/** What a node would list two days after an estimate. */
+const listedAfter = (node: Store, until: unknown) =>
+  overdueCopies(embeddedContextOf(node), Number(until) + 2 * 86_400_000)
+const OVERDUE = [{ code: 'ERASURE_INCOMPLETE', message: expect.stringContaining('The journal') }]
 
 /** Prunes what the journal has now, after `meanwhile` has added more. */
 async function prune(
@@ -49,7 +55,10 @@ test("the store's journal is reported only while it may have purged plaintext", 
   await store.compact()
   const erased = await store.erase('ada')
   expect(erased).toEqual(WAITING)
+  expect(await store.problems()).toEqual([])
+  expect(await listedAfter(store, erased.until)).toEqual(OVERDUE)
   await prune(store, erased.until, async () => {})
+  expect(await listedAfter(store, erased.until)).toEqual([])
   expect(await store.erase('ada')).toEqual(erasure(0))
 })
 
@@ -64,4 +73,21 @@ test("the store's journal is reported while it has a snapshot that the program h
   expect(erased).toEqual(WAITING)
   await prune(store, erased.until, async () => {})
   expect(await store.erase('ada')).toEqual(erasure(0))
+})
+
+test("a wait for the vault's journal is a problem only while it is overdue", async () => {
+  const { store: vault } = await nodeOf(new MemoryJournal())
+  const store = await openStore(temporaryFolder(), {
+    encryption: { keys, vault, personal },
+  } as never)
+  await store.append(registered('ada', 'a'))
+  const { until } = await store.erase('ada')
+  expect(await store.problems()).toEqual([])
+  expect(await listedAfter(store, until)).toEqual([])
+  expect(await listedAfter(vault, until)).toEqual(OVERDUE)
+  await prune(vault, until, async () => {})
+  expect(await listedAfter(vault, until)).toEqual([])
+  const { state } = embeddedContextOf(vault)
+  await state.settled()
+  expect((await state.list('node', 'awaited/').next()).value ?? []).toEqual([])
 })

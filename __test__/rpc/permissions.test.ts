@@ -27,15 +27,15 @@ vi.setConfig({ testTimeout: 90_000 })
 const TABLE: Record<Permission, string> = {
   read: `head newest versionAsync lastVersion appended entitiesFor identify missed isChangedSince newestExpired mayHaveExpired
     newestLost hasExpiredBy linkStart stats stateGet stateList count explain read readGroup histories next verify end follow
-    catchUp cluster savedPlace writerStats writerProblems deleteDryRun undeleteDryRun refuseLostState mayOwnPurged readTableChanges awaitConsumer getConsumer
+    catchUp cluster savedPlace writerStats writerProblems callRoll deleteDryRun undeleteDryRun refuseLostState mayOwnPurged readTableChanges awaitConsumer getConsumer
     refuseCorrected flushConsumer revealErrors readClock getConsumers stateGetMany
     recomputeRoot signHead proveEvent treeHead consistency listIndexes ruleDryRun envelopeBound readBinding
     readEncryptedRanges readUnpurged readSetAside journalUntil copiesUntil checkErasure`,
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
-    noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone noteErasureOutcome`,
+    noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone noteErasureOutcome awaitCopy`,
   admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage`,
+    setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage acknowledgeMissed offerRevealing`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),
@@ -99,6 +99,8 @@ describe.each(PERMISSIONS)('a token for %s', (has) => {
     const client = await rawClient(url, TOKENS[has])
     expect(await client.handshake()).toMatchObject({ right: has })
     for (const { name, needed } of ROWS) {
+      // This long-lived call has no argument to reject, so it would never be answered.
+      if (name === 'offerRevealing' && !lacks(has, needed)) continue
       const answer = await client.call(name, null)
       const error = answer?.kind === KIND.error ? (answer.value as ErrorData) : undefined
       const refusal = error?.code === 'ERR_FORBIDDEN' ? error.needed : undefined

@@ -4,7 +4,9 @@ import { PermanentError, type RecordedEvent } from '../../index.js'
 import { connect } from '../../src/client/index.js'
 import { revealed, savedMessage } from '../../src/features/consumers/encrypted-errors.js'
 import { contextOf } from '../../src/store.js'
+import { tetralog } from '../helpers/command.js'
 import { encryptingStore, keys, memoryVault, secretOf } from '../helpers/encryption.js'
+import { openStore } from '../helpers/stores.js'
 import { served } from '../server/servers.js'
 import { connected } from './processes.js'
 
@@ -66,6 +68,35 @@ test('problems() with the keys shows such a message of a closed consumer in a sh
   await store.erase('ada')
   expect((await errors())[1]).toContain('was erased')
 })
+
+test.each([
+  ['a program that writes a shared directory', false],
+  ['a program that has joined a writer without keys', true],
+])(
+  '%s reveals the message of a closed consumer to HTTP and commands',
+  { tags: 'slow' },
+  async (_, joins) => {
+    const { store: first, path, open } = await encryptingStore({ shared: true })
+    if (joins) await first.close()
+    const keyless = joins ? await openStore(path, { shared: true }) : undefined
+    const store = joins ? await open() : first
+    await store.append([{ entity: 'a', fact: 'job' }, secretOf('ada', ADA)])
+    const consumer = await store.consume('all', {}, handler, OPTIONS)
+    await consumer.upTo()
+    await consumer.close()
+    const { url, token } = await (keyless ?? store).serve({ port: 0 })
+    const shown = async () => [
+      JSON.stringify(await connect(url, { token }).consumers.parked('all').toArray()),
+      (await tetralog(['consumers', path, 'all'])).stdout,
+    ]
+    for (const text of await shown()) {
+      expect(text).toContain('No paper.')
+      expect(text).not.toContain(ADA)
+    }
+    await (joins ? store.close() : store.erase('ada'))
+    for (const text of await shown()) expect(text).not.toContain('No paper.')
+  },
+)
 
 test('a message that may be personal is not revealed if it is marked afterwards', async () => {
   const { store } = await encryptingStore()

@@ -4,6 +4,7 @@
 import type { Page } from 'playwright-core'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
+import { forceExpiry } from '../helpers/retention.js'
 import { eventsOf } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { hasChromium } from './browser.js'
@@ -40,6 +41,28 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
       await button(page, 'Skip the event').click()
       await sees(page, /^Event 8 is no longer parked, so nothing was changed\. It was already/)
       expect(await parkedIn(store)).toEqual([9])
+    })
+
+    test('acknowledges only the missed events that were shown', async () => {
+      const { store, page, open, signIn } = await visit()
+      const lose = async (count: number) => {
+        await store.append(eventsOf('a', count))
+        await forceExpiry(store, { match: { entity: 'a' }, maxCount: 0 })
+      }
+      await store.consumers.create('mail', {}, { from: 'start' })
+      await lose(2)
+      await signIn()
+      await open('consumers')
+      await button(page, 'Acknowledge the missed events of mail').click()
+      await sees(page, 'Acknowledge the loss of 2 events?')
+      await lose(1)
+      await button(page, 'Acknowledge the loss').click()
+      await sees(page, /The consumer has missed 1 more since\./)
+      await sees(page, /3 events, 2 acknowledged/)
+      await button(page, 'Acknowledge the missed events of mail').click()
+      await button(page, 'Acknowledge the loss').click()
+      await sees(page, '3 events, acknowledged')
+      expect(await store.problems()).toEqual([])
     })
 
     test('does not reach the row that has moved under the pointer', async () => {

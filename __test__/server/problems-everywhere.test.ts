@@ -6,7 +6,7 @@ import { generateKey, PermanentError, type Problem, type Store } from '../../ind
 import { Conditions } from '../../src/base/conditions.js'
 import { projectInto } from '../../src/sql/index.js'
 import { contextOf } from '../../src/store.js'
-import { gate, twoNodes } from '../cluster/nodes.js'
+import { clusterOf, gate, hold, nodeOf, twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
 import { memoryVault, secretOf } from '../helpers/encryption.js'
@@ -76,18 +76,42 @@ test("a client's problem outlasts a reconnection, and ends with the client", asy
   await polled(store).toEqual([])
 })
 
-test('a token that may only read adds no problem', async () => {
+test('the problem of a token that may only read is listed in the server’s words', async () => {
   const store = await memoryStore()
   await store.append(PLACED)
   const [tokens, token] = [join(temporaryFolder(), 'tokens'), 'r'.repeat(40)]
   writeFileSync(tokens, `read ${token} reports\n`, { mode: 0o600 })
   const reader = await connected((await store.serve({ port: 0, tokens })).url, { token })
-  await stoppedProjection(reader)
-  expect(await listed(reader)).toEqual(['PROJECTION_STOPPED total'])
-  expect(await listed(store)).toEqual([])
+  const projection = await stoppedProjection(reader)
+  await polled(reader).toEqual(['PROJECTION_STOPPED total', 'UNKNOWN clients'])
+  const problems = await store.problems()
+  const message = expect.stringMatching(/1 client .*\(PROJECTION_STOPPED\), connected from [\d.:]+/)
+  expect(problems).toEqual([{ code: 'UNKNOWN', name: 'clients', message }])
+  expect(JSON.stringify(problems)).not.toContain('total')
+  await projection.close()
+  await polled(store).toEqual([])
 })
 
-test('a limited token neither hears of problems nor adds any', async () => {
+test('limited tokens share one entry, which has none of their text', async () => {
+  const store = await memoryStore()
+  const { jwt, token } = limitedAccess('order:1')
+  const { url } = await served({ store, jwt })
+  const clients = [await connected(url, { token }), await connected(url, { token })]
+  for (const client of clients)
+    for (let nth = 0; nth < 100; nth++) {
+      const code = nth === 0 ? 'DAMAGED' : 'OWN_TEXT'
+      conditionsOf(client).raise(nth, { code, name: 'own', message: 'own text' } as never, 1e6)
+    }
+  const message = expect.stringContaining('2 clients')
+  await expect
+    .poll(() => store.problems(), LONG)
+    .toEqual([{ code: 'UNKNOWN', name: 'clients', message }])
+  expect(JSON.stringify(await store.problems())).not.toMatch(/\bown|DAMAGED/i)
+  for (const client of clients) await client.close()
+  await polled(store).toEqual([])
+})
+
+test('a limited token hears of no problem', async () => {
   shrinkTimeouts({ problemCheck: 10 })
   allowWarnings('TASK_FAILING')
   const store = await memoryStore()
@@ -100,9 +124,9 @@ test('a limited token neither hears of problems nor adds any', async () => {
     client.project({ initial: () => 0, apply: () => expect.fail() }).stopped,
   ).rejects.toThrow()
   expect(await listed(client)).toEqual(['PROJECTION_STOPPED'])
+  await polled(store).toEqual(['TASK_FAILING', 'UNKNOWN clients'])
   expect(conditionsOf(client).known()).toHaveLength(1)
   expect((await server.call('/problems', { headers: bearer(token) })).json).toEqual([])
-  expect(await listed(store)).toEqual(['TASK_FAILING'])
 })
 
 test('a shared store refuses writes once one of its readers has found damage', async () => {
@@ -198,6 +222,39 @@ describe('among nodes', { tags: 'slow' }, () => {
     await a.store.close()
     await b.store.sync()
     expect(await listed(b.store)).toEqual([])
+  })
+
+  test('a roll call finds a silent node long before its next report is due', async () => {
+    allowWarnings(...OUTAGE_WARNINGS)
+    shrinkTimeouts({ report: 600_000, nodeAway: 600_000, nodeQuiet: 1, rollCall: 1000 })
+    const { journal, a, b } = await twoNodes()
+    const c = await nodeOf(journal)
+    await vi.waitUntil(async () => (await b.store.stats()).cluster?.nodes.length === 3, LONG)
+    const node = (await a.store.stats()).cluster?.node
+    const release = hold(a.way)
+    await polled(b.store).toEqual([`UNKNOWN node ${node}`])
+    await polled(c.store).toEqual([`UNKNOWN node ${node}`])
+    release()
+    for (const { store } of [b, c]) await polled(store).toEqual([])
+  })
+
+  test('only a call writes a roll call, and it waits for a slow answer', async () => {
+    const never = { report: 600_000, nodeAway: 600_000, rollCall: 600_000 }
+    shrinkTimeouts({ ...never, nodeQuiet: 1, problemCheck: 20 })
+    const { a, b } = await twoNodes()
+    await vi.waitUntil(async () => (await b.store.stats()).cluster?.nodes.length === 2, LONG)
+    const calls = vi.spyOn(clusterOf(a.store).members, 'noteRollCall')
+    const checks = vi.spyOn(clusterOf(b.store), 'problems')
+    await vi.waitUntil(() => checks.mock.calls.length > 5, LONG)
+    expect(calls).not.toHaveBeenCalled()
+    const release = hold(a.way, ['put'])
+    const ended = vi.fn()
+    const list = listed(b.store).finally(ended)
+    await vi.waitUntil(() => calls.mock.calls.length > 0, LONG)
+    expect(ended).not.toHaveBeenCalled()
+    release()
+    expect(await list).toEqual([])
+    expect(calls).toHaveBeenCalledOnce()
   })
 
   test('a journal that refuses writes stays listed although reads succeed', async () => {

@@ -1,26 +1,33 @@
 // Checks that all processes agree on the store's problems, once the disturbances have ended.
 import { expect, vi } from 'vitest'
-import { type Run, SETTLING } from './run.js'
+import type { Problem } from '../../index.js'
+import { type Run, SETTLING, type Slot } from './run.js'
 
 /** What the disturbances cause. The workloads leave other problems on purpose, such as dead letters. */
 const OF_FAULTS =
-  /^(BUCKET|JOURNAL|VAULT|WRITER)_(FAILING|UNREACHABLE)$|^DAMAGED$|^PROJECTION_STOPPED$/
+  /^(BUCKET|JOURNAL|VAULT|WRITER)_(FAILING|UNREACHABLE)$|^(DAMAGED|PROJECTION_STOPPED)$/
+
+/** A node whose disk was replaced stays listed as silent, so only the clients count among the unknown parts. */
+const ofFaults = (list: Problem[]): string[] =>
+  list.flatMap(({ code, name }) => (OF_FAULTS.test(code) || name === 'clients' ? code : []))
 
 async function expectEverywhere(run: Run, codes: readonly string[]): Promise<void> {
   await vi.waitFor(async () => {
-    const lists = await run.everywhere<{ code: string }[][]>('return await work.problems()')
-    for (const list of lists.flat()) {
-      const listed = list.filter(({ code }) => OF_FAULTS.test(code))
-      expect(listed).toMatchObject(codes.map((code) => ({ code })))
-    }
+    const lists = await run.everywhere<Problem[][]>('return await work.problems()')
+    for (const list of lists.flat()) expect(ofFaults(list), JSON.stringify(list)).toEqual(codes)
   }, SETTLING)
 }
 
-export async function checkProblems(run: Run): Promise<void> {
-  const slot = run.pick(run.slots)
-  await expectEverywhere(run, [])
-  await run.in(slot, 'await work.breakProjection()')
-  await expectEverywhere(run, ['PROJECTION_STOPPED'])
+async function checkProjection(run: Run, slot: Slot, of: string, code: string): Promise<void> {
+  await run.in(slot, `await work.breakProjection('${of}')`)
+  await expectEverywhere(run, [code])
   await run.in(slot, 'await work.closeBrokenProjection()')
   await expectEverywhere(run, [])
+}
+
+export async function checkProblems(run: Run): Promise<void> {
+  await expectEverywhere(run, [])
+  await checkProjection(run, run.pick(run.slots), 'store', 'PROJECTION_STOPPED')
+  const withTenants = run.slots.filter(({ lanes }) => lanes.length > 0)
+  await checkProjection(run, run.pick(withTenants), 'tenant', 'UNKNOWN')
 }

@@ -232,8 +232,8 @@ export async function simulate(given, journal) {
       return [await store.problems(), await (await fetch(`${url}/problems`, { headers })).json()]
     },
 
-    async breakProjection() {
-      broken = store.project(
+    async breakProjection(of) {
+      broken = (of === 'tenant' ? tenants[tenantOf(given.lanes[0])] : store).project(
         { initial: () => 0, apply: () => JSON.parse('') },
         {},
         { partial: true },

@@ -49,8 +49,7 @@ async function simulate(run: Run): Promise<void> {
   run.hasFaults = false
   await run.everywhere('await work.catchUp()')
   await run.everywhere('await work.stopExpiry()')
-  // The deterministic simulation checks the other modes.
-  if (run.way === 'shared') await checkProblems(run)
+  await checkProblems(run)
   for (const slot of run.slots) await run.in(slot, 'await work.purge()')
   // Subscriptions, projections and consumers are still running.
   await vi.waitFor(async () => {

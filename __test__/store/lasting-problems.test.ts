@@ -1,6 +1,6 @@
 // A problem stays for as long as its cause does, and no longer.
 import { describe, expect, test } from 'vitest'
-import type { Fold, Store } from '../../index.js'
+import type { Fold, Store, StoreOptions } from '../../index.js'
 import { keys, memoryVault, releases } from '../helpers/encryption.js'
 import { collectGarbage } from '../helpers/garbage.js'
 import { holdMessages } from '../helpers/retention.js'
@@ -10,6 +10,7 @@ import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
 import { served } from '../server/servers.js'
+import { limitedAccess } from '../server/signing.js'
 
 const codesOf = async (store: Store) => (await store.problems()).map(({ code }) => code)
 const soon = (store: Store) => expect.poll(() => codesOf(store), { timeout: 20_000 })
@@ -62,6 +63,37 @@ describe('an incomplete erasure', { tags: 'slow' }, () => {
     expect((await store.problems())[0]?.message).toMatch(/: \d+ \(unknownSubject\)\./)
     await store.erase(typos.slice(0, 1), { allowUnknown: true })
     expect(await store.problems()).toEqual([])
+  })
+
+  test.each(['a read-only store', 'a limited token'])(
+    'through %s is listed until it is repeated without that',
+    async (how) => {
+      const [path, vault] = [temporaryFolder(), await memoryVault()]
+      const options = { encryption: { keys, vault, personal } } as never as StoreOptions
+      const store = await openStore(path, options)
+      await store.append(shipped('person:ada'))
+      const { jwt, token } = limitedAccess('person:*')
+      const eraser =
+        how === 'a limited token'
+          ? await connected((await served({ store, jwt })).url, { ...options, token } as never)
+          : await openStore(path, { ...options, readOnly: true })
+      expect(await eraser.erase('person:ada')).toMatchObject({ keys: 1, complete: false })
+      await eraser.close()
+      const message = expect.stringMatching(/\d+ \(.*(limitedToken|unrecorded)/)
+      await expect
+        .poll(() => store.problems(), { timeout: 20_000 })
+        .toEqual([{ code: 'ERASURE_INCOMPLETE', message }])
+      expect(await store.erase('person:ada')).toMatchObject({ complete: true })
+      await soon(store).toEqual([])
+    },
+  )
+
+  test("in a tenant's own vault is not listed, because no other token could repeat it", async () => {
+    const { jwt, token } = limitedAccess('person:*')
+    const [{ url }, vault] = [await served({ jwt }), await memoryVault()]
+    const tenant = await connected(url, { token, encryption: { keys, vault } })
+    expect(await tenant.erase('person:ada')).toMatchObject({ complete: false })
+    expect(await tenant.problems()).toEqual([])
   })
 
   test('is forgotten with its vault', async () => {

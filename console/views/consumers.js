@@ -3,12 +3,13 @@
 import { getJson } from '../api.js'
 import { dueText, duration, filterLines } from '../consumer-text.js'
 import { h, showing } from '../dom.js'
-import { counted, moment, number, visible } from '../format.js'
+import { moment, number, visible } from '../format.js'
 import { keepFresh } from '../fresh.js'
 import { badge, heading, nothing, table, terms } from '../parts.js'
 import { pulse } from '../pulse.js'
 import { session } from '../session.js'
 import { SteadyButtons } from '../steady.js'
+import { missedText } from './missed.js'
 import { parkedCard, readParked } from './parked.js'
 import { isOfConsumer, watchProblems } from './problems.js'
 
@@ -48,7 +49,7 @@ async function read(signal) {
   const pages = new Map()
   let [parkedOf, parkedAt] = ['', 0]
 
-  const showRows = showing(list, (/** @type {Row[]} */ rows) => listOf(rows, toggle))
+  const showRows = showing(list, (/** @type {Row[]} */ rows) => listOf(rows, toggle, act))
   const showParked = showing(parked, (/** @type {import('./parked.js').Page[]} */ cards) =>
     cards.map((page) => parkedCard(page, { act, turn })),
   )
@@ -124,8 +125,9 @@ function problemsOf({ name, problem, running }, all) {
 /**
  * @param {Row[]} all
  * @param {(name: string) => void} toggle
+ * @param {import('./parked.js').Controls['act']} act
  */
-function listOf(all, toggle) {
+function listOf(all, toggle, act) {
   if (all.length === 0) {
     const advice = h(
       'p',
@@ -145,13 +147,13 @@ function listOf(all, toggle) {
     ['Unfinished', 'count'],
     ['Parked', 'count'],
   ]
-  const rows = all.map((one) => [rowOf(one), detailsOf(one, columns.length, toggle)])
+  const rows = all.map((one) => [rowOf(one), detailsOf(one, columns.length, toggle, act)])
   return table('Consumers', 'consumers', columns, h('tbody', {}, rows))
 }
 
 /** @param {Row} consumer */
 function rowOf(consumer) {
-  const { name, position, lag, unfinished, parked, missed, error } = consumer
+  const { name, position, lag, unfinished, parked, error } = consumer
   /** @type {(label: string, text: string, tone?: string) => HTMLElement} */
   const cell = (label, text, tone = '') =>
     h('td', { class: `count ${text === '0' ? 'faint' : tone}`, 'data-label': label }, text)
@@ -163,8 +165,6 @@ function rowOf(consumer) {
       { scope: 'row' },
       h('bdi', {}, visible(name)),
       error && h('p', { class: 'error' }, visible(error)),
-      missed > 0 &&
-        h('p', { class: 'error' }, `${counted(missed, 'event')} expired before it reached them.`),
     ),
     h('td', { class: 'state' }, stateOf(consumer)),
     cell('Position', position < 0 ? '–' : String(position)),
@@ -191,8 +191,9 @@ function nextOf({ nextDueAt, lag }) {
  * @param {Row} consumer
  * @param {number} colspan
  * @param {(name: string) => void} toggle
+ * @param {import('./parked.js').Controls['act']} act
  */
-function detailsOf(consumer, colspan, toggle) {
+function detailsOf(consumer, colspan, toggle, act) {
   const { name, filters, due, problems, workers, isExpanded } = consumer
   const filter = filterLines(filters).map(visible)
   const whole = filter.join('\n')
@@ -210,6 +211,7 @@ function detailsOf(consumer, colspan, toggle) {
   }
   const details = terms([
     problems.length > 0 && ['Problem', visible(problems.join('\n'))],
+    consumer.missed > 0 && ['Missed', missedText(consumer, act)],
     ['Filter', isExpanded || short === whole ? whole : `${short} …`],
     due !== undefined && ['Due', visible(dueText(due))],
     due !== undefined && ['Timers', timersOf(consumer)],

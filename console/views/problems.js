@@ -24,6 +24,8 @@ const mayBeOfFold = ({ code }) => code === 'RETENTION_HELD' || code === 'PROJECT
 function adviceOn({ code, message, name = '' }) {
   if (code === 'DEAD_LETTERS')
     return `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
+  if (code === 'EVENTS_MISSED')
+    return `The consumer '${name}' has missed events, which have expired, were lost to damage or cannot be decrypted. Make up for their work if necessary, and press Acknowledge under Consumers.`
   if (code === 'CONSUMER_STOPPED')
     return `The consumer '${name}' is not running, and events are waiting for it. Fix the error under Consumers, if it has one, and start its program. If it is no longer needed, remove it with the option --delete of the command 'tetralog consumers'.`
   return message
@@ -37,7 +39,7 @@ function notice(problem, consumers) {
   const { code, name = '' } = problem
   const hasLink = mayBeOfFold(problem)
     ? consumers.includes(name)
-    : code === 'DEAD_LETTERS' || isOfConsumer(problem)
+    : code === 'DEAD_LETTERS' || code === 'EVENTS_MISSED' || isOfConsumer(problem)
   const tone = code === 'UNKNOWN' ? '' : hasLink ? 'warning' : 'bad'
   const link = hasLink && [' ', h('a', { href: to('consumers') }, 'Show the consumers')]
   return h('p', { class: `notice ${tone}` }, visible(adviceOn(problem)), link)

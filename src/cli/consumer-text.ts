@@ -69,13 +69,14 @@ function workerTexts({ workers, pull }: ConsumerInfo, isLive: boolean): string[]
 
 /** Returns labelled lines. Long ones are wrapped, because a truncated filter would mislead. */
 export function detailsOf(consumer: ConsumerInfo, isLive: boolean, width: number): string[] {
-  const { name, filters, due, running, problem } = consumer
+  const { name, filters, due, running, problem, missed, acknowledgedMissed = 0 } = consumer
   const details: [label: string, texts: string[]][] = [
     ['consumer', [name]],
     ['filter', filterTexts(filters)],
     ['due', due ? [dueText(due)] : []],
     ['timers', due ? [timersText(consumer)] : []],
     ['running', isLive ? [running ? 'yes' : 'no'] : []],
+    ['missed', missed > 0 ? [`${missed}, ${acknowledgedMissed} acknowledged`] : []],
     ['problem', problem ? [problem] : []],
     ['workers', workerTexts(consumer, isLive)],
   ]

@@ -10,6 +10,7 @@ import type { Replica } from './replica.js'
 const NOT_REPORTED: readonly ProblemCode[] = [
   'CONSUMER_STOPPED',
   'DEAD_LETTERS',
+  'EVENTS_MISSED',
   'JOURNAL_FAILING',
   'JOURNAL_NEEDS_BACKUP',
   'PROJECTION_OUTDATED',
@@ -24,6 +25,8 @@ export class NodeConditions {
   readonly #members: Members
   readonly #conditions: Conditions
   #reported: string | undefined
+  #rollCalls = 0
+  #answered = 0
 
   constructor(members: Members, conditions: Conditions) {
     this.#members = members
@@ -38,14 +41,20 @@ export class NodeConditions {
     return own.length > 0 ? own : undefined
   }
 
-  /** Whether the node's problems differ from those in its last report. */
+  /** Whether the node's problems differ from those in its last report, or a roll call has come since. */
   get hasNews(): boolean {
-    return stringifyJson(this.#own()) !== this.#reported
+    return this.#answered < this.#rollCalls || stringifyJson(this.#own()) !== this.#reported
+  }
+
+  noteRollCall(): void {
+    this.#rollCalls++
+    this.#members.noteRollCall()
   }
 
   async report(write: (conditions: Condition[] | undefined) => Promise<void>): Promise<void> {
-    const own = this.#own()
+    const [own, rollCalls] = [this.#own(), this.#rollCalls]
     await write(own)
+    this.#answered = rollCalls
     this.#reported = stringifyJson(own)
   }
 

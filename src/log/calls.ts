@@ -86,6 +86,14 @@ export const WRITER_PROBLEMS: CallDeclaration<
   right: 'read',
 }
 
+/** Waits until the nodes that have been quiet lately have reported, or count as silent. Returns whether there were any. */
+export const CALL_ROLL: CallDeclaration<undefined, boolean> = {
+  name: 'callRoll',
+  action: 'problems()',
+  right: 'read',
+  lasts: 'long',
+}
+
 /** Makes the writer look for damage that a reader has found at some positions, or without them anywhere. */
 export const CHECK_DAMAGE: CallDeclaration<Damage['positions'], void> = {
   name: 'checkDamage',

@@ -7,6 +7,7 @@ import { unlessAborted } from '../base/loop/abort.js'
 import { checkSecret, keyRing, readSecret } from '../base/secrets.js'
 import { boolean, type Fields, readFields } from '../base/validate/options.js'
 import { suggest } from '../base/validate/suggestion.js'
+import { offerRevealing } from '../features/consumers/revealing.js'
 import { recordOwnDeclaration } from '../features/encryption/declaring.js'
 import { VaultGate } from '../features/encryption/gate.js'
 import { KeyCache } from '../features/encryption/key-cache.js'
@@ -217,6 +218,7 @@ async function attachVault(
   })
   keys.onErased((key) => recentStates.deleteWith(key))
   await gate.verify()
+  if (store.shared !== undefined) offerRevealing(store)
   const loadIndexKey = async (): Promise<void> => {
     const facts = [...(session.personal?.facts.values() ?? [])]
     if (facts.some(({ searchable }) => searchable.length > 0)) await search.loadKey()

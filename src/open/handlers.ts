@@ -10,9 +10,11 @@ import type { Cluster } from '../cluster/cluster.js'
 import { answerForwarded, FORWARD_PULL } from '../cluster/pull-forwarder.js'
 import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
-import { consumerInfos, revealErrors } from '../features/consumers/info.js'
+import { consumerInfos } from '../features/consumers/info.js'
 import * as consumers from '../features/consumers/managing.js'
+import { acknowledgeMissed } from '../features/consumers/missed.js'
 import * as pullCalls from '../features/consumers/pull/calls.js'
+import { revealErrors, takeOffer } from '../features/consumers/revealing.js'
 import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from '../features/conversions/calls.js'
 import * as deletionCalls from '../features/deletion/calls.js'
 import { compactHere, unpurgedHere } from '../features/deletion/compact.js'
@@ -23,6 +25,7 @@ import {
   undeleteHere,
 } from '../features/deletion/delete.js'
 import { retentionRule } from '../features/deletion/retention-options.js'
+import { AWAIT_COPY, awaitCopyHere, overdueCopies } from '../features/encryption/awaited-copies.js'
 import { bindVault, readBinding, replaceBinding } from '../features/encryption/binding-record.js'
 import * as bindingCalls from '../features/encryption/calls.js'
 import * as declarationCalls from '../features/encryption/declaration-calls.js'
@@ -150,8 +153,15 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
       .catch((error: unknown) => [
         unknown('retention', `The retention rules could not be checked. ${messageOf(error)}`),
       ])
-    return { ...report, problems: [...report.problems, ...held], bucket: context.bucket?.stats() }
+    // A record that cannot be read is reported as damage.
+    const overdue = await overdueCopies(context).catch(() => [])
+    return {
+      ...report,
+      problems: [...report.problems, ...held, ...overdue],
+      bucket: context.bucket?.stats(),
+    }
   }),
+  handle(logCalls.CALL_ROLL, async ({ cluster }) => cluster?.callRoll() ?? false),
   handle(logCalls.CHECK_DAMAGE, checkDamage),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
   handleOnce(REMOVE_NODE, (context, id, effect) =>
@@ -202,6 +212,7 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(copies.JOURNAL_UNTIL, copies.journalUntilHere),
   handle(copies.NOTE_PLAINTEXT_GONE, copies.notePlaintextGoneHere),
   handle(copies.COPIES_UNTIL, copies.copiesUntilHere),
+  handle(AWAIT_COPY, awaitCopyHere),
   handle(erasures.NOTE_ERASURE_OUTCOME, erasures.noteOutcomeHere),
 
   handleOnce(schemaCalls.SET_SCHEMA_FACTS, setSchemaFacts),
@@ -287,6 +298,8 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   ),
   handle(consumerCalls.FLUSH_CONSUMER, consumers.flush),
   handle(consumerCalls.REVEAL_ERRORS, revealErrors),
+  handle(consumerCalls.OFFER_REVEALING, takeOffer),
+  handle(consumerCalls.ACKNOWLEDGE_MISSED, acknowledgeMissed),
   handle(consumerCalls.NOTE_HANDOVER, consumers.noteHandover),
   handle(consumerCalls.SAVE_CONSUMERS, consumers.saveAll),
   handle(consumerCalls.AWAIT_CONSUMER, consumers.awaitPosition),

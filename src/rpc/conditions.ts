@@ -23,7 +23,7 @@ export function shareConditions(rpc: RpcClient, conditions: Conditions): () => v
   let peer: RpcClient['peer'] | undefined
   let send: ReturnType<typeof sender>
   const share = (): void => {
-    if (!rpc.isConnected || rpc.peer.isLimited) return
+    if (!rpc.isConnected) return
     if (peer !== rpc.peer) send = sender((list) => rpc.sendConditions(list))
     if (peer !== rpc.peer && peer !== undefined) conditions.noteNewWriter()
     peer = rpc.peer

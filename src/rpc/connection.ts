@@ -38,6 +38,7 @@ import { type CallMessage, ServedCall } from './served-call.js'
 import { Share } from './share.js'
 import { borrow } from './spare-buffers.js'
 import { StatusSender } from './status-sender.js'
+import { UntrustedConditions } from './untrusted-conditions.js'
 
 /** The size limit and the timeout of a handshake request. */
 export const HANDSHAKE_BYTES = 4096
@@ -69,6 +70,8 @@ export interface ConnectionOptions {
   readonly moreReads?: Readonly<Record<string, ReadingRow>>
   /** The client's permission. */
   readonly right: Permission
+  /** The IP address of a network client. */
+  readonly address?: string | undefined
   /** The size limit of a message. */
   readonly maxBytes: number
   /** Set for network clients, which also read through this connection. It overrides the settings in their appends. */
@@ -132,6 +135,7 @@ export class RpcConnection implements Receiver {
   #sharedBytes = 0
   readonly #unwatch: (() => void)[] = []
   #conditions: ClientConditions | undefined
+  #untrusted: UntrustedConditions | undefined
   #onDone!: () => void
 
   constructor(channel: Channel, options: ConnectionOptions) {
@@ -180,14 +184,19 @@ export class RpcConnection implements Receiver {
     }
   }
 
-  /** A limited token does not learn of the store's problems, and only a token that may write adds to them. */
+  /** A limited token does not learn of the store's problems, and only an unlimited one that may write adds its own text. */
   #takeConditions(given: unknown): void {
-    const { session, isLimited } = this.#options.context
-    if (!this.isEstablished || isLimited || !this.#channel.isOpen) return
-    this.#conditions ??= new ClientConditions(session.health.conditions, (conditions) =>
-      this.#send(KIND.conditions, 0, conditions),
-    )
-    if (this.#options.right !== 'read') this.#conditions.receive(given)
+    const { context, right, address } = this.#options
+    const { conditions } = context.session.health
+    if (!this.isEstablished || !this.#channel.isOpen) return
+    if (!context.isLimited)
+      this.#conditions ??= new ClientConditions(conditions, (known) =>
+        this.#send(KIND.conditions, 0, known),
+      )
+    if (context.isLimited || right === 'read') {
+      this.#untrusted ??= UntrustedConditions.of(conditions)
+      this.#untrusted.receive(this, given, address)
+    } else this.#conditions?.receive(given)
   }
 
   async #handshake(
@@ -525,6 +534,7 @@ export class RpcConnection implements Receiver {
   ended(): void {
     for (const unwatch of this.#unwatch) unwatch()
     this.#conditions?.close()
+    this.#untrusted?.receive(this, [])
     this.#countUnsent()
     for (const id of this.#calls.keys()) this.#stop(id)
     this.#makeRoom()

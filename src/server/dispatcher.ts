@@ -185,6 +185,7 @@ export class Dispatcher implements Responder {
         store: inNameOf(this.#stores.of(caller.restriction), caller),
         right,
         share,
+        address: connection.address,
         onForbidden: (route) => this.#log?.forbidden('rpc', { connection, caller, route, start }),
       })
     } catch (error) {

@@ -29,7 +29,7 @@ import { FOLD_CALLS } from './rpc-histories.js'
 import { withVaultProblems } from './rpc-problems.js'
 import { ServedSockets } from './rpc-sockets.js'
 
-interface RpcCaller extends Pick<ConnectionOptions, 'onForbidden'> {
+interface RpcCaller extends Pick<ConnectionOptions, 'onForbidden' | 'address'> {
   /** The store as this client sees it. */
   readonly store: Store
   readonly right: Permission

@@ -343,6 +343,8 @@ export interface ConsumerInfo {
    * as `docs/reference/reading.md` explains. It also includes events that were skipped because they cannot be decrypted.
    */
   readonly missed: number
+  /** How many of those were acknowledged, or were gone when it began at `'start'`. Present only if some were. */
+  readonly acknowledgedMissed?: number
   /** The number of keys with an event that is being handled or is waiting for a retry. */
   readonly unfinished: number
   /** The number of keys with a dead-lettered event. */
@@ -500,6 +502,15 @@ export interface Consumers<Events extends EventType = AnyEvents> {
   skip(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
   /** Gives up on whichever event of a key is parked now, and continues with the key's later events. */
   skip(name: string, key: string): Promise<void>
+  /**
+   * Records that you know of the events that a consumer has missed, which ends its problem `EVENTS_MISSED`. The problem
+   * stays, or returns, if the consumer has missed more than that.
+   *
+   * @param name The name of the consumer.
+   * @param missed The count that you have seen in its `missed`.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the consumer has missed fewer events.
+   */
+  acknowledgeMissed(name: string, missed: number): Promise<void>
   /**
    * Moves the checkpoint of a stopped consumer or a pull consumer, so that it repeats or skips events.
    *

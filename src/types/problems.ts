@@ -12,12 +12,15 @@
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale, or cannot write to it.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
  * - `VAULT_FAILING`: the vault has one of these problems or is not the store's, or a process lacks its master key.
- * - `ERASURE_INCOMPLETE`: the last `erase()` of some subjects has returned reasons that do not end by themselves.
+ * - `ERASURE_INCOMPLETE`: the last `erase()` of some subjects has returned reasons that do not end by themselves, or
+ *   a journal or a bucket has kept erased data for longer than expected.
  * - `CONSUMER_STOPPED`: events are waiting for a consumer that no process runs.
  * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, a handler has been
  *   running for over a minute, or a failing event holds up all its others.
  * - `CONSUMER_PAUSED`: none of a consumer's events succeed.
  * - `DEAD_LETTERS`: a consumer has given up on some events.
+ * - `EVENTS_MISSED`: events expired, were lost or could not be decrypted before a consumer handled them, and that has
+ *   not been acknowledged.
  * - `PROJECTION_STOPPED`: a projection has ended with an error, or events are waiting for a SQL projection that no
  *   process runs.
  * - `PROJECTION_FAILING`: a SQL projection is retrying, or has waited long for its database.
@@ -36,7 +39,8 @@
  * - `FOLD_CHANGED`: a fold uses a state that another fold has saved, because its events have expired.
  * - `EVENT_UNDECRYPTABLE`: a projection or consumer has skipped an event that cannot be decrypted.
  * - `TASK_FAILING`: other background work, such as retention or compression, fails and is retried.
- * - `UNKNOWN`: this process cannot check some part of the store, such as a node that no longer reports.
+ * - `UNKNOWN`: this process cannot check some part of the store, such as a node that no longer reports, or a
+ *   client whose token does not let it say what its problem is.
  */
 export type ProblemCode =
   | 'DAMAGED'
@@ -53,6 +57,7 @@ export type ProblemCode =
   | 'CONSUMER_FAILING'
   | 'CONSUMER_PAUSED'
   | 'DEAD_LETTERS'
+  | 'EVENTS_MISSED'
   | 'PROJECTION_STOPPED'
   | 'PROJECTION_FAILING'
   | 'PROJECTION_OUTDATED'

@@ -114,6 +114,18 @@ class Checks {
       fail('too few events count as missed', `${missed} for ${unseen.map((one) => one.position)}`)
   }
 
+  /** A loss is listed until it is acknowledged. */
+  async acknowledgeMissed(): Promise<void> {
+    const [{ world }, { name }] = [this.#run, this.#consumer]
+    await sleep(SETTLING_MS)
+    const { missed, acknowledgedMissed = 0 } = await this.#info()
+    const problems = await world.check('problems', (store) => store.problems())
+    const isListed = problems.some((one) => one.code === 'EVENTS_MISSED' && one.name === name)
+    if (isListed !== missed > acknowledgedMissed)
+      fail('the list disagrees with the missed events', `${name} ${missed}`)
+    await world.check('acknowledge', (store) => store.consumers.acknowledgeMissed(name, missed))
+  }
+
   async counts(): Promise<void> {
     await this.#catchUp()
     const listed = (await this.#parked()).length
@@ -183,5 +195,6 @@ export async function checkConsumers(run: ConsumerRun): Promise<void> {
     ),
   )
   if (new Set(effects).size < effects.length) fail("a handler's append is stored twice")
+  for (const checks of run.mix.rule === 'deadline' ? all : []) await checks.acknowledgeMissed()
   await world.checkNoProblems()
 }

@@ -101,7 +101,8 @@ export async function problems(mode: Mode): Promise<void> {
   if (mode !== 'embedded')
     faults.push({
       name: `${victim.name} is frozen`,
-      noticedMs: 20_000,
+      // A call waits for the nodes that have been quiet for three seconds.
+      noticedMs: mode === 'nodes' ? 4000 : 20_000,
       frozen: victim,
       async begin(until) {
         victim.process.frozenUntil = until

@@ -1,7 +1,9 @@
 import { hasCode, TetralogError } from '../../base/errors.js'
 import { stringifyJson } from '../../base/platform.js'
-import type { Store } from '../../store.js'
+import { OFFER_REVEALING, REVEAL_ERRORS, type SavedErrors } from '../../features/consumers/calls.js'
+import { contextOf, type Store } from '../../store.js'
 import type { ConsumerInfo } from '../../types/index.js'
+import { askWriter } from '../cluster/status.js'
 import {
   command,
   type Invocation,
@@ -25,6 +27,11 @@ const CHANGES = {
     type: 'string',
     value: 'KEY',
     help: 'skip the dead letter of KEY, and continue after it',
+  },
+  'acknowledge-missed': {
+    type: 'string',
+    value: 'COUNT',
+    help: 'acknowledge that the consumer has missed COUNT events',
   },
   reset: { type: 'string', value: 'POSITION', help: "continue from 'start', 'now' or a position" },
   delete: { type: 'boolean', help: 'delete the consumer' },
@@ -54,7 +61,7 @@ export const consumers = command({
   ],
   notes: `Without NAME it lists all consumers with their lag. If a consumer has timers, the columns 'timers'
 and 'next' show how many are scheduled and when the first is due, such as 'in 14d', or '5m ago' if
-it is overdue. The column 'workers' appears if a consumer has any.
+it is overdue. The columns 'missed' and 'workers' appear if a consumer has any.
 
 With NAME it shows that consumer's filter, timers and workers, and its dead letters (parked events).
 A key that is not the entity, such as a timer's position, has the entity after it in brackets.
@@ -69,14 +76,17 @@ out, and the figures are those that each consumer last saved.
 --position to be sure of the event, because the key's next one may have been parked since you looked.
 If you pass both, the retry comes first, and stands even if the skip fails.
 
+--acknowledge-missed ends the problem EVENTS_MISSED, unless the consumer has missed more than COUNT
+events by now.
+
 For --reset and --delete the consumer must be stopped, unless it is a pull consumer. A reset past timers, dead letters or other
 unfinished events is refused without --discard.
 
 The JSON output has one line per item:
 
 - Without NAME, per consumer: 'name', 'position', 'lag', 'unfinished', 'parked', 'error', 'filters'
-  and 'scheduled'. It also has 'due', 'nextDueAt' and 'problem' if they are set, and 'running' and
-  'workers' if they are known.
+  and 'scheduled'. It also has 'missed', 'acknowledgedMissed', 'due', 'nextDueAt' and 'problem' if
+  they are set, and 'running' and 'workers' if they are known.
 - With NAME, per dead letter: 'key', 'position', 'entity', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
   manual: ['docs/concepts/consumers.md'],
   async run(call) {
@@ -90,6 +100,9 @@ The JSON output has one line per item:
       if (!/^\d+$/.test(values.position))
         throw new UsageError(`--position must be a position, not '${values.position}'`)
     }
+    const missed = values['acknowledge-missed']
+    if (missed !== undefined && !/^\d+$/.test(missed))
+      throw new UsageError(`--acknowledge-missed must be a count, not '${missed}'`)
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined)
         throw new UsageError('NAME is missing: a change applies to one consumer')
@@ -99,11 +112,24 @@ The JSON output has one line per item:
       if (values.delete) return undefined
     }
     await withReader(call, (store) =>
-      name === undefined ? list(store, terminal) : show(store, name, call),
+      withWritersKeys(store, () =>
+        name === undefined ? list(store, terminal) : show(store, name, call),
+      ),
     )
     return undefined
   },
 })
+
+/** The files have only encrypted messages, so the process that writes the directory is asked for them. */
+async function withWritersKeys(store: Store, work: () => Promise<void>): Promise<void> {
+  const { path, writer } = contextOf(store, 'consumers')
+  const offer = new AbortController()
+  const ask = async (saved: SavedErrors) =>
+    (await askWriter(store, (live) => live.call(REVEAL_ERRORS, saved))) ?? saved.errors
+  if (path !== undefined)
+    writer.call(OFFER_REVEALING, undefined, { ask, signal: offer.signal }).catch(() => {})
+  await work().finally(() => offer.abort())
+}
 
 async function change(
   { consumers }: Store,
@@ -111,7 +137,7 @@ async function change(
   values: OptionValues<typeof CHANGES & typeof DETAILS>,
   terminal: Terminal,
 ): Promise<void> {
-  const { retry, skip, position, reset, discard } = values
+  const { retry, skip, position, reset, discard, 'acknowledge-missed': missed } = values
   const notParked = (key: string) =>
     new UsageError(`'${key}' is not parked in the consumer '${name}'`)
   if (position !== undefined) {
@@ -130,6 +156,7 @@ async function change(
       throw isInvalid && error.argument === 'key' ? notParked(skip) : error
     })
   }
+  if (missed !== undefined) await consumers.acknowledgeMissed(name, Number(missed))
   if (reset !== undefined) await consumers.reset(name, { from: startOf(reset), discard })
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
@@ -164,6 +191,7 @@ const TIMERS: readonly Column[] = [
   ['timers', ({ due, scheduled }) => (due ? scheduled : '')],
   ['next', ({ nextDueAt }) => (nextDueAt ? timeUntil(nextDueAt) : '')],
 ]
+const MISSED: Column = ['missed', ({ missed }) => missed]
 const WORKERS: Column = ['workers', ({ workers }) => workerCount(workers)]
 const ERROR: Column = ['error', ({ problem, error }) => problem ?? error ?? '']
 
@@ -177,6 +205,7 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
   // Empty columns are left out, to leave room for names and errors.
   const columns = [
     ...FIGURES,
+    ...(all.some(({ missed }) => missed > 0) ? [MISSED] : []),
     ...(all.some(({ due }) => due) ? TIMERS : []),
     ...(all.some(({ workers }) => workers.length > 0) ? [WORKERS] : []),
     ERROR,
@@ -190,10 +219,20 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
 }
 
 function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
-  const { name, position, lag, unfinished, parked, error = '' } = consumer
+  const {
+    name,
+    position,
+    lag,
+    unfinished,
+    parked,
+    error = '',
+    missed,
+    acknowledgedMissed,
+  } = consumer
   const { filters, due, scheduled, nextDueAt, running, workers, problem } = consumer
   return {
     ...{ name, position, lag, unfinished, parked, error },
+    ...(missed > 0 && { missed, acknowledgedMissed }),
     ...{ filters: hexFilters(filters), due, scheduled, nextDueAt },
     ...(isLive && { running, workers, problem }),
   }

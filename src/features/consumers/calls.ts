@@ -1,7 +1,7 @@
 // Declares the calls that any process makes to the store's writer about consumers. `managing.ts` has most of their
 // handlers, and `pull/calls.ts` declares the calls for pull consumers.
 import type { FollowStart } from '../../log/subscribe/follower.js'
-import type { CallDeclaration } from '../../log/writer.js'
+import type { Call, CallDeclaration } from '../../log/writer.js'
 import type { ConsumerInfo, Unparked } from '../../types/index.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import type { Owner } from './state/records.js'
@@ -100,12 +100,22 @@ export interface SavedErrors {
   readonly errors: readonly string[]
 }
 
-/** Decrypts the impersonal ones among a consumer's saved messages, if the writer or the owner has the keys. */
+/** Decrypts the impersonal ones among a consumer's saved messages, if a process that the writer can ask has the keys. */
 export const REVEAL_ERRORS: CallDeclaration<SavedErrors, readonly string[]> = {
   ...READ,
   name: 'revealErrors',
   action: 'consumers.parked()',
 }
+
+/** Offers to decrypt impersonal messages for the writer, which sends them back through this call. */
+export const OFFER_REVEALING: CallDeclaration<undefined, void, RevealingCall> = {
+  name: 'offerRevealing',
+  action: 'open()',
+  right: 'admin',
+  lasts: 'long-lived',
+}
+
+export type RevealingCall = Call<SavedErrors, readonly string[]>
 
 const CHANGE = { right: 'admin', lasts: 'long', writes: 'once', decides: true } as const
 
@@ -132,6 +142,18 @@ export const SKIP_PARKED: CallDeclaration<ParkedKey, UnparkedKeys> = {
   name: 'skipParked',
   action: 'consumers.skip()',
   runsBeside: true,
+}
+
+export interface MissedCount {
+  readonly name: string
+  readonly missed: number
+}
+
+export const ACKNOWLEDGE_MISSED: CallDeclaration<MissedCount, void> = {
+  ...CHANGE,
+  name: 'acknowledgeMissed',
+  action: 'consumers.acknowledgeMissed()',
+  writes: 'checkpoint',
 }
 
 export interface ResetRequest {

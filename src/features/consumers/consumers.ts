@@ -13,6 +13,7 @@ import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
 import type { ConsumerInfo, Consumers, Parked, Unparked } from '../../types/index.js'
 import {
+  ACKNOWLEDGE_MISSED,
   DELETE_CONSUMER,
   FLUSH_CONSUMER,
   GET_CONSUMER,
@@ -23,10 +24,11 @@ import {
   SKIP_PARKED,
 } from './calls.js'
 import { isImpersonal, withReadableError } from './encrypted-errors.js'
-import { MAX_NAMES } from './info.js'
+import { missedCount } from './missed.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
+import { MAX_NAMES } from './revealing.js'
 import { knownRecord } from './state/records.js'
 
 export function consumersOf(context: StoreContext): Consumers {
@@ -99,6 +101,10 @@ export function consumersOf(context: StoreContext): Consumers {
       const parked = { name: consumerName(given), key: wellFormed(which, 'key') }
       await order.runBeside(parked.name, () => writer().call(SKIP_PARKED, parked))
       return undefined as never
+    },
+    async acknowledgeMissed(name, missed) {
+      const seen = missedCount(name, missed)
+      await order.runBeside(seen.name, () => writer().call(ACKNOWLEDGE_MISSED, seen))
     },
     async reset(given, options) {
       const name = consumerName(given)

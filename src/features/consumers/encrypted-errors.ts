@@ -40,7 +40,7 @@ const IMPERSONAL = 'impersonal'
 /** The limit for the message and the subject together. In base64, they then fit into a saved message. */
 const MAX_BYTES = 660
 /** How long to wait for keys. A consumer, and reading its status, must not hang while the vault is down. */
-const VAULT_MS = 2000
+export const VAULT_MS = 2000
 
 const messageKey = ({ bytes }: ErrorKey, own: DataKey | undefined): Uint8Array =>
   createHmac('sha256', bytes)

@@ -7,19 +7,22 @@ import { countMissed } from '../../log/read/missed.js'
 import { readHead } from '../../log/read/single-events.js'
 import { writtenFilters } from '../../log/read/written-filters.js'
 import type { ConsumerInfo } from '../../types/index.js'
-import type { SavedErrors } from './calls.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
-import { isImpersonal, revealed } from './encrypted-errors.js'
+import { isImpersonal } from './encrypted-errors.js'
+import { readHandover } from './ownership/handover.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
+import { MAX_NAMES, revealErrors } from './revealing.js'
 import { shownError } from './state/erasure.js'
 import { type ConsumerRecord, decodeConsumer, readKeys } from './state/records.js'
 import { ConsumerState } from './state/state.js'
 import { waitProblem } from './store-waits.js'
 
-/** The most consumers, or messages, in one call. */
-export const MAX_NAMES = 1024
+const savedMissed = ({ missed = 0, after }: ConsumerRecord): OwnerProgress['missed'] => ({
+  events: missed,
+  upTo: positionOf(after),
+})
 
 async function savedProgress(
   context: ConsumerContext,
@@ -32,7 +35,7 @@ async function savedProgress(
   return progressOf(state.timers, context.time.now(), {
     position,
     waiting: record.waiting ?? state.waiting.summary('memory'),
-    missed: { events: record.missed ?? 0, upTo: position },
+    missed: savedMissed(record),
     started: 0,
     unstarted: record.due && [],
     paused: false,
@@ -57,15 +60,6 @@ export async function consumerInfos(
   return Promise.all(
     names.map((name, index) => describe(name, records[index]).catch(() => again(name))),
   )
-}
-
-export async function revealErrors(
-  { session, owners }: ConsumerContext,
-  { name, errors }: SavedErrors,
-): Promise<readonly string[]> {
-  if (errors.length > MAX_NAMES) throw limitExceeded('errors', 'entries', MAX_NAMES, errors.length)
-  if (session.keys !== undefined) return revealed(session.keys, errors)
-  return (await owners.ask(name, 'reveal', errors))?.value ?? errors
 }
 
 async function errorOf(
@@ -100,11 +94,20 @@ async function infoOf(
     ? await revealErrors(context, { name, errors: [saved] })
     : [saved]
   const problem = ofOwner ?? (running && wait && waitProblem(name, wait))
+  const countAfter = async ({ events, upTo }: OwnerProgress['missed']) =>
+    events + (await countMissed(session, filters, { after: upTo }))
+  // A pull consumer reads ahead without workers, and would notice a loss among those events only when one asks.
+  const ifStopped = own && !running ? await countAfter(savedMissed(record)) : 0
+  const missedInAll = Math.max(await countAfter(missed), ifStopped)
+  const { acknowledged = 0 } =
+    missedInAll > 0 ? await readHandover(context.state, name, record.since) : {}
   return {
     name,
     position: order === 'log' ? done : position,
     lag: Math.max(head - done, 0) + (progress.overdue ?? 0),
-    missed: missed.events + (await countMissed(session, filters, { after: missed.upTo })),
+    missed: missedInAll,
+    // A count that has fallen, as after a compaction, would hide new losses behind the old acknowledgement.
+    ...(acknowledged > 0 && acknowledged <= missedInAll && { acknowledgedMissed: acknowledged }),
     unfinished,
     parked,
     scheduled: progress.scheduled ?? 0,

@@ -21,7 +21,7 @@ import type {
 import type { ConsumerContext } from './context.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
-import { applyNote, removeHandover } from './ownership/handover.js'
+import { applyNote, noteOfStart, removeHandover } from './ownership/handover.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
@@ -195,6 +195,7 @@ export function reset(
     const owner = context.owners.revoked(name, old?.owner)
     // The new `since` invalidates all records of waiting keys at once.
     const record = encodeConsumer({ after, order, filters, due, since, pull, owner })
+    const note = await noteOfStart(context, filters, after)
     await effect
       .commit(
         valuesOf(name, { record, dependsOn: await readHead(context.session) }),
@@ -205,6 +206,8 @@ export function reset(
         isAgain && !isOutdatedDecision(error) ? throwUnknown(error) : Promise.reject(error),
       )
     await removeLeftovers(context, name, record)
+    // The reset has taken effect. Without the note, the loss is merely listed.
+    if (note) await noteHandover(context, { name, since, note }).catch(() => {})
   })
 }
 

@@ -69,9 +69,8 @@ export async function erase(
     const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
     const erasure = { subjects: listed, unknown, position, markKnown, receipt }
     const proof = await proveErasure(store, cache.gate, erasure)
-    // The caller must get the result even if the store cannot record it, as when it is read-only.
-    if (!store.isLimited)
-      await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})
+    // The caller must get the result even if it cannot be recorded.
+    await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})
     return {
       keys,
       ...proof,

@@ -10,6 +10,7 @@ import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
 import { blockingKeys, plaintextErrors } from '../consumers/after-erasure.js'
 import { READ_UNPURGED, type Unpurged } from '../deletion/calls.js'
 import { tablesWithSubjects } from '../external-projections/outdated.js'
+import { AWAIT_COPY } from './awaited-copies.js'
 import { COPIES_UNTIL, JOURNAL_UNTIL, NOTE_PLAINTEXT_GONE } from './expiring-copies.js'
 import type { VaultGate } from './gate.js'
 import { PURGE_VALUES, READ_SET_ASIDE } from './leftovers.js'
@@ -87,6 +88,8 @@ export async function proveErasure(
     const erasedAt = mark ? Number(mark.recordedAt) : dateNow()
     const until = await gate.store.writer.call(JOURNAL_UNTIL, erasedAt)
     addJournal(reasons, until, "The vault's journal has the keys")
+    if (until !== undefined)
+      await gate.store.writer.call(AWAIT_COPY, { copy: 'journal', time: erasedAt })
   })
   const { count, listed } = search.readable
   const { until } = reasons
@@ -314,18 +317,25 @@ async function addCopies(
   const isGone = reasons.all.every(({ code }) => code === 'bucket')
   if (mayWrite && isGone) await writer.call(NOTE_PLAINTEXT_GONE, plaintext)
   const until = await writer.call(COPIES_UNTIL, plaintext)
-  if (until.bucket !== undefined && (ofStore.bucket ?? 'deferred') === 'deferred')
+  // Until then the erasure is listed for its other reasons.
+  const watch = async (copy: 'bucket' | 'journal', time: number) =>
+    mayWrite && isGone && (await writer.call(AWAIT_COPY, { copy, time }))
+  if (until.bucket !== undefined && (ofStore.bucket ?? 'deferred') === 'deferred') {
     reasons.add(
       'bucket',
       "The store's restore points may still have plaintext that was removed. Call erase() again when they have expired, or after compact({ purgeBucket: true }).",
       until.bucket,
     )
+    await watch('bucket', until.goneAt)
+  }
   if (until.journal === undefined) return
   // The journal can tell when it has lost deleted events, even if no erasure has noted them.
   const purgedAt = [...purgedPlaintext].reduce((last, { at }) => Math.max(last, Number(at)), -1)
   const isDeletedOnly = expiredPlaintext.size + removals.size === 0
   const journal = isDeletedOnly ? await writer.call(JOURNAL_UNTIL, purgedAt) : until.journal
   addJournal(reasons, journal, "The store's journal may keep plaintext that was removed")
+  if (journal !== undefined)
+    await watch('journal', isDeletedOnly && purgedAt >= 0 ? purgedAt : until.goneAt)
 }
 
 function addJournal(reasons: Reasons, until: number | undefined, what: string): void {

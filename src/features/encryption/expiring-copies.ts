@@ -63,6 +63,8 @@ export async function notePlaintextGoneHere(
 
 /** The times by which the copies should have lost the plaintext. A copy that is known to have lost it has none. */
 interface CopiesUntil {
+  /** When the files were first found free of it. */
+  readonly goneAt: number
   readonly bucket?: number | undefined
   readonly journal?: number | undefined
 }
@@ -78,18 +80,28 @@ export async function copiesUntilHere(
   context: DeletionContext,
   { of, hasExpired }: RemovedPlaintext,
 ): Promise<CopiesUntil> {
-  const { state, bucket, directory, cluster } = context
+  const { state, cluster } = context
   const noted = (await state.getMany('node', namesOf(of))).flatMap((value) =>
     value === undefined ? [] : Number(Buffer.from(value).toString()),
   )
   const goneAt = noted.length > 0 ? Math.min(...noted) : dateNow()
   const journal = await cluster?.writtenDataUntil(goneAt)
+  const bucket = await restorePointsUntil(context, goneAt, !hasExpired || noted.length > 0)
+  return { goneAt, journal, bucket }
+}
+
+/** Returns until when restore points have what the files lost at a time. `isMarked` says that a purge covers it. */
+export async function restorePointsUntil(
+  context: DeletionContext,
+  goneAt: number,
+  isMarked = true,
+): Promise<number | undefined> {
+  const { bucket, directory } = context
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
-  if (bucket === undefined && record === undefined) return { journal }
-  if ((bucket?.keptSince ?? 0) > goneAt) return { journal }
-  const isMarked = !hasExpired || noted.length > 0
-  if (isMarked && (await outstandingPurge(context)) === undefined) return { journal }
-  return { journal, bucket: restorePointsExpiry(goneAt, record?.historyMs) }
+  if (bucket === undefined && record === undefined) return undefined
+  if ((bucket?.keptSince ?? 0) > goneAt) return undefined
+  if (isMarked && (await outstandingPurge(context)) === undefined) return undefined
+  return restorePointsExpiry(goneAt, record?.historyMs)
 }
 
 const namesOf = (descriptions: readonly string[]): string[] =>

@@ -114,7 +114,9 @@ export class VaultGate {
    */
   async forDestroying(
     call: string,
-  ): Promise<Pick<Vault, 'markErased' | 'markKnown' | 'firstMarks' | 'destroyKeys' | 'rewrap'>> {
+  ): Promise<
+    Pick<Vault, 'store' | 'markErased' | 'markKnown' | 'firstMarks' | 'destroyKeys' | 'rewrap'>
+  > {
     const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
     await inVault(mayFinish())
     if (this.store.info.readOnly) {

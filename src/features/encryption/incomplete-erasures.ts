@@ -6,6 +6,7 @@ import type { StoreContext, WriterContext } from '../../log/context.js'
 import { checkStrings } from '../../log/read/filter.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import type { ErasureReason, Problem } from '../../types/index.js'
+import { READ_BINDING } from './calls.js'
 import type { Vault } from './vault.js'
 
 const PREFIX = 'incomplete/'
@@ -27,19 +28,30 @@ export const NOTE_ERASURE_OUTCOME: CallDeclaration<Outcome, void> = {
   writes: 'checkpoint',
 }
 
-/** A copy that expires by itself needs nobody. A limited token's check may add a record, but cannot remove one. */
+/**
+ * Records the reasons without `until`. `awaited-copies.ts` watches the others. The record goes into the vault if the
+ * store cannot take it, because every erasure may write there.
+ */
 export async function recordOutcome(
-  { writer }: StoreContext,
-  vault: Pick<Vault, 'firstMarks'>,
+  store: StoreContext,
+  vault: Pick<Vault, 'firstMarks' | 'store'>,
   subjects: readonly string[],
   reasons: readonly ErasureReason[],
 ): Promise<void> {
-  const open = reasons.filter(({ code, until }) => until === undefined && code !== 'limitedToken')
-  if (open.length === 0 && reasons.some(({ code }) => code === 'limitedToken')) return
+  // No unlimited token could repeat the erasure in a tenant's own vault, and so nothing would end its entry.
+  if (store.isLimited && !(await store.writer.call(READ_BINDING, vault.store.info.id))) return
+  const open = reasons.filter(({ until }) => until === undefined)
   const codes = [...new Set(open.map(({ code }) => code))]
+  const mayWrite = !store.isLimited && !store.info.readOnly && store.permission?.() !== 'read'
   for (let at = 0; at < subjects.length; at += MARKS_AT_ONCE) {
     const marks = await vault.firstMarks(subjects.slice(at, at + MARKS_AT_ONCE))
-    await writer.call(NOTE_ERASURE_OUTCOME, { marks, codes })
+    const isInStore =
+      mayWrite &&
+      (await store.writer.call(NOTE_ERASURE_OUTCOME, { marks, codes }).then(
+        () => true,
+        () => false,
+      ))
+    await vault.store.writer.call(NOTE_ERASURE_OUTCOME, { marks, codes: isInStore ? [] : codes })
   }
 }
 
@@ -75,6 +87,6 @@ export async function incompleteErasures({ state }: StoreContext): Promise<Probl
   }
   if (found.length === 0) return []
   const listed = found.slice(0, NAMED).join(', ') + (found.length > NAMED ? ' and more' : '')
-  const message = `Data of erased subjects may still be readable. They are the entities of the vault's events at these positions: ${listed}. Call erase() for each, resolve the reasons in its result, and call it again.`
+  const message = `Data of erased subjects may still be readable. They are the entities of the vault's events at these positions: ${listed}. Call erase() for each on a writable store without a limited token, resolve the reasons in its result, and call it again.`
   return [{ code: 'ERASURE_INCOMPLETE', message }]
 }

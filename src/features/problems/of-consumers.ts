@@ -43,7 +43,7 @@ export async function consumerProblems(
   for await (const page of context.state.listAll('consumer', '')) {
     const names = page.map(({ name }) => name)
     const infos = await context.writer.call(GET_CONSUMERS, names)
-    // The writer of a shared directory is a thread without keys, even if this process has them.
+    // A server may lack the keys that this process has.
     const errors = await revealed(
       context.session.keys,
       infos.map((info) => info?.error ?? ''),
@@ -128,9 +128,16 @@ function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerR
       'DEAD_LETTERS',
       `The consumer '${name}' has ${parked} dead ${parked === 1 ? 'letter' : 'letters'}. Read them with consumers.parked(), fix the cause, and call consumers.retry() or consumers.skip().`,
     )
+  const { missed, acknowledgedMissed = 0 } = info
+  if (missed > acknowledgedMissed) {
+    const known = acknowledgedMissed > 0 ? `, ${acknowledgedMissed} of them acknowledged` : ''
+    const message = `The consumer '${name}' has missed ${missed} ${missed === 1 ? 'event' : 'events'}${known}. Such events have expired, were lost to damage or cannot be decrypted. Make up for their work if necessary, and call consumers.acknowledgeMissed() or pass --acknowledge-missed, with that count.`
+    found.push({ code: 'EVENTS_MISSED', name, message })
+  }
   return found
 }
 
+/** A SQL projection misses events only with `partial`, which consents to that. */
 function ofProjection(info: ConsumerInfo, isStopped: boolean): Problem[] {
   const { name, problem, error } = info
   if (problem !== undefined) return [{ code: 'PROJECTION_FAILING', name, message: problem }]

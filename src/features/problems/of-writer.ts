@@ -38,7 +38,7 @@ export async function writerReport(
     // If the binding to the vault or an erasure's record cannot be read, the store is damaged, which `damageOf()` reports.
     readBinding(context).catch(() => undefined),
   ])
-  const ofErasures = binding ? await incompleteErasures(context).catch(() => []) : []
+  const ofErasures = await incompleteErasures(context).catch(() => [])
   const problems = [
     ...damageOf(context),
     ...ofDisk,

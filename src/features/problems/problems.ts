@@ -8,7 +8,7 @@ import { hasCode } from '../../base/errors.js'
 import { within } from '../../base/loop/time.js'
 import { printable } from '../../base/printable.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
-import { WRITER_PROBLEMS } from '../../log/calls.js'
+import { CALL_ROLL, WRITER_PROBLEMS } from '../../log/calls.js'
 import type { StoreContext } from '../../log/context.js'
 import { readHead } from '../../log/read/single-events.js'
 import { uploadStatsOf } from '../../log/stats.js'
@@ -30,13 +30,27 @@ interface OfStore {
   readonly ofVault?: readonly Problem[]
 }
 
-export async function listProblems(context: StoreContext, askVault?: AskVault): Promise<Problem[]> {
+interface Asking {
+  readonly searches?: Searches
+  readonly lacksVault?: boolean
+  /** Whether to wait for a report from the nodes that have been quiet lately. */
+  readonly callsRoll?: boolean
+}
+
+/** Periodic checks pass `callsRoll: false`, because a roll call costs journal entries. */
+export async function listProblems(
+  context: StoreContext,
+  askVault?: AskVault,
+  { callsRoll = true } = {},
+): Promise<Problem[]> {
   const { session } = context
   session.refuseIfClosed()
   const lacksVault = askVault === undefined && !(session.keys instanceof KeyCache)
   const [{ problems, conditions = [], isBoundToVault, ofVault = [NO_VAULT] }, ofProcess] =
     await Promise.all([
-      context.isLimited ? connectionProblems(context) : storeProblems(context, { lacksVault }),
+      context.isLimited
+        ? connectionProblems(context)
+        : storeProblems(context, { lacksVault, callsRoll }),
       processProblems(context, askVault),
     ])
   session.refuseIfClosed()
@@ -122,12 +136,14 @@ export async function vaultProblems(
     message: `In the vault: ${message}`,
   })
   try {
-    const found = await listProblems(vault)
+    const found = await listProblems(vault, undefined, { callsRoll: false })
     // The keys of a vault that cannot be read would only fail to be checked.
     if (!found.some(({ code }) => UNREADABLE.includes(code))) await verify?.()
     return found.map(({ code, message }) => {
       if (code === 'UNKNOWN') return unknown('vault', `In the vault: ${message}`)
-      return code === 'FILES_EXPOSED' ? { ...failing(message), code } : failing(message)
+      return code === 'FILES_EXPOSED' || code === 'ERASURE_INCOMPLETE'
+        ? { ...failing(message), code }
+        : failing(message)
     })
   } catch (error) {
     return [failing(messageOf(error))]
@@ -137,14 +153,17 @@ export async function vaultProblems(
 /** Returns the problems of the store as a whole, which are the same in every process that uses it. */
 export async function storeProblems(
   context: StoreContext,
-  { searches, lacksVault = false }: { searches?: Searches; lacksVault?: boolean },
+  { searches, lacksVault = false, callsRoll = false }: Asking,
 ): Promise<OfStore> {
   // The writer of a shared vault may be another thread of this process, which has a log of its own.
   const { isLogLeftToStore } = context.session.health.conditions
   const loggedIn = isLogLeftToStore && context.writer.isOverRpc ? thisProcess() : undefined
-  const answer = await askWriter((signal) =>
-    context.writer.call(WRITER_PROBLEMS, { lacksVault, loggedIn }, { signal }),
-  )
+  const ask = () =>
+    askWriter((signal) =>
+      context.writer.call(WRITER_PROBLEMS, { lacksVault, loggedIn }, { signal }),
+    )
+  let answer = await ask()
+  if (callsRoll && !('code' in answer) && (await hasCalledRoll(context))) answer = await ask()
   if ('code' in answer) return { problems: [answer, ...damageOf(context)] }
   const { problems, isReadOnly, bucket } = answer
   const ofConsumers = consumerProblems(context, isReadOnly, searches)
@@ -159,6 +178,12 @@ export async function storeProblems(
       ...(await orUnknown('consumers', 2 * TIMEOUTS.problems, ofConsumers)),
     ],
   }
+}
+
+/** A call that fails counts too, because asking the writer again then shows why. */
+async function hasCalledRoll({ info, writer }: StoreContext): Promise<boolean> {
+  if (!info.isNode) return false
+  return within(2 * TIMEOUTS.rollCall, writer.call(CALL_ROLL, undefined), true).catch(() => true)
 }
 
 /** A process that shares the directory reads the files itself, and remembers damage that the writer does not find. */

@@ -1,5 +1,6 @@
 // The routes of consumers and their workers.
 import {
+  acknowledgeMissed,
   deleteConsumer,
   listConsumers,
   listParked,
@@ -98,6 +99,20 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     answers: { 200: KEYS },
     problems: UNPARK_PROBLEMS,
     answer: skipParked,
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/acknowledge-missed',
+    right: 'admin',
+    id: 'acknowledgeMissed',
+    summary: 'Acknowledges the events that a consumer has missed',
+    parameters: [CONSUMER],
+    body: jsonBody(
+      onlyOf({ missed: about(COUNT, 'The count that you have seen. Later losses stay listed.') }),
+    ),
+    answers: { 200: json('The consumer.', ref('Consumer')) },
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS, 409: 'The store is read-only.' },
+    answer: acknowledgeMissed,
   },
   {
     method: 'GET',

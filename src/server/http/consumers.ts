@@ -90,3 +90,9 @@ export async function skipParked(call: HttpCall): Promise<void> {
       : await store.consumers.skip(name, parkedEvent({ key, position }))
   exchange.json(200, { keys: 1, ...result })
 }
+
+export async function acknowledgeMissed(call: HttpCall): Promise<void> {
+  const { missed } = await readObject(call.exchange, ['missed'])
+  await call.store.consumers.acknowledgeMissed(await nameOf(call), missed as number)
+  await showConsumer(call)
+}

@@ -1,11 +1,13 @@
-// The handover: what standbys and former owners need to tell a consumer's next owner. Only the current owner may write
+// The handover: what standbys, former owners and operators record about a consumer. Only the current owner may write
 // the consumer's record, so the handover is a separate value in the state log. Processes change it by sending notes to
 // the writer.
 
 import { createHash } from 'node:crypto'
 import { stringifyJson } from '../../../base/platform.js'
+import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { CheckedFilter } from '../../../log/read/checked-filter.js'
+import { countMissed } from '../../../log/read/missed.js'
 import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint } from '../../../types/index.js'
@@ -27,6 +29,8 @@ export interface Handover {
   readonly waiting: readonly (readonly [filtersId: string, after: number])[]
   /** The consumer's earlier filters, oldest first. */
   readonly periods: readonly Period[]
+  /** The count of missed events that was last acknowledged. */
+  readonly acknowledged?: number
 }
 
 export const filtersIdOf = (filters: readonly CheckedFilter[]): string =>
@@ -85,8 +89,22 @@ export function sendNote(
   return writer.call(NOTE_HANDOVER, { name, since, note }).catch(() => {})
 }
 
+/**
+ * Returns the note for a consumer that begins at a checkpoint, if it needs one. The start of the log means the events
+ * that are left, so those that are gone by then count as acknowledged.
+ */
+export async function noteOfStart(
+  { session }: StoreContext,
+  filters: readonly CheckedFilter[],
+  after: Checkpoint | number,
+): Promise<HandoverNote | undefined> {
+  const acknowledged = positionOf(after) < 0 ? await countMissed(session, filters, {}) : 0
+  return acknowledged > 0 ? { acknowledged } : undefined
+}
+
 function withNote(handover: Handover, note: HandoverNote): Handover {
   const { finished, waiting, periods } = handover
+  if ('acknowledged' in note) return { ...handover, acknowledged: note.acknowledged }
   if ('finished' in note) {
     const all = new Set([...finished, ...note.finished])
     return { ...handover, finished: [...all].slice(-MAX_FINISHED) }

@@ -47,12 +47,14 @@ export interface Period {
 
 /**
  * A change to the handover. `finished` lists events that succeeded. `waits` announces a standby with other filters.
- * `begins` announces that an owner has taken over with new filters. The last two hold the id of those filters.
+ * `begins` announces that an owner has taken over with new filters. Those two hold the id of those filters.
+ * `acknowledged` is the count of missed events that an operator has seen.
  */
 export type HandoverNote =
   | { readonly finished: readonly Checkpoint[] }
   | { readonly waits: string; readonly after: number }
   | { readonly begins: string; readonly ended: Period }
+  | { readonly acknowledged: number }
 
 export interface NamedNote {
   readonly name: string

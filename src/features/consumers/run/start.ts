@@ -19,7 +19,7 @@ import type { Job } from '../job.js'
 import { startOfNew } from '../omissions.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { refuseSkipping } from '../ownership/filter-changes.js'
-import { filtersIdOf, readHandover, sendNote } from '../ownership/handover.js'
+import { filtersIdOf, noteOfStart, readHandover, sendNote } from '../ownership/handover.js'
 import {
   type ConsumerRecord,
   type LeasingRecord,
@@ -111,13 +111,18 @@ export async function prepare(
   const isQuiet = (): boolean => state.isQuiet(head, time.now())
   const crashes = new CrashDetector(stored?.run, owner.holding, concurrency, isQuiet)
   state.record = { ...record, run: pull ? undefined : crashes.marker }
+  const isFresh = stored === undefined || job.startsAfresh
+  const ofStart = isFresh && (await noteOfStart(context, filters, after))
   await state.save('always')
+  if (ofStart) await sendNote(context, name, since, ofStart)
   if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
   if (regroups) {
     // The new `since` has discarded the handover, which standbys with other filters still need.
     const previous = ended ? [[filtersIdOf(ended.filters), ended.upTo] as const] : []
     for (const [waits, after] of [...handover.waiting, ...previous])
       await sendNote(context, name, since, { waits, after })
+    const { acknowledged } = handover
+    if (acknowledged !== undefined) await sendNote(context, name, since, { acknowledged })
     for (const key of staleKeys) state.pendingWrites.keys.set(key, undefined)
     await state.save()
   }

@@ -1,0 +1,146 @@
+// The events that a consumer has missed are listed until they are acknowledged, through any interface.
+import { expect, test } from 'vitest'
+import type { Store } from '../../index.js'
+import { twoNodes } from '../cluster/nodes.js'
+import { tetralog } from '../helpers/command.js'
+import { overwrite } from '../helpers/damage.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { forceExpiry } from '../helpers/retention.js'
+import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { bearer, served, TOKENS, tokensFile } from './servers.js'
+
+const JOB = { entity: 'queue', fact: 'job' }
+const MATCH = { fact: 'job' }
+
+const lossesIn = async (store: Store) =>
+  (await store.problems())
+    .filter(({ code }) => code === 'EVENTS_MISSED')
+    .map(({ name, message }) => `${name} ${/has missed (.*?)\./.exec(message)?.[1]}`)
+
+async function lose(store: Store, count: number): Promise<void> {
+  await store.append(Array(count).fill(JOB))
+  await forceExpiry(store, { match: MATCH, maxCount: 0 })
+}
+
+async function withLoss(store: Store, count = 2): Promise<Store> {
+  await store.consumers.create('jobs', MATCH, { from: 'start' })
+  await lose(store, count)
+  return store
+}
+
+test.each([false, true])(
+  'an acknowledgement lasts, and covers no later loss (shared: %s)',
+  async (shared) => {
+    const folder = temporaryFolder()
+    const first = await withLoss(await openStore(folder, { shared }))
+    expect(await lossesIn(first)).toEqual(['jobs 2 events'])
+    await first.consumers.acknowledgeMissed('jobs', 2)
+    await first.close()
+    const store = await openStore(folder, { shared })
+    await store.consumers.receive('jobs')
+    expect(await store.problems()).toEqual([])
+    await lose(store, 1)
+    await store.consumers.receive('jobs')
+    for (const late of [2, 1]) await store.consumers.acknowledgeMissed('jobs', late)
+    expect(await lossesIn(store)).toEqual(['jobs 3 events, 2 of them acknowledged'])
+    await store.consumers.acknowledgeMissed('jobs', 3)
+    expect(await store.consumers.get('jobs')).toMatchObject({ missed: 3, acknowledgedMissed: 3 })
+    expect(await lossesIn(store)).toEqual([])
+  },
+)
+
+test('a loss cannot be acknowledged in advance', async () => {
+  const store = await withLoss(await memoryStore())
+  for (const count of [3, -1, '2', undefined])
+    await rejectedArgument(
+      () => store.consumers.acknowledgeMissed('jobs', count as never),
+      'missed',
+    )
+  await rejectedArgument(() => store.consumers.acknowledgeMissed('job', 2), 'name')
+  expect(await lossesIn(store)).toEqual(['jobs 2 events'])
+})
+
+test.each(['reset', 'delete'])('an acknowledgement does not outlast a %s', async (how) => {
+  const store = await withLoss(await memoryStore())
+  await store.consumers.acknowledgeMissed('jobs', 2)
+  if (how === 'reset') await store.consumers.reset('jobs', { from: 'now' })
+  else await store.consumers.delete('jobs')
+  await store.consumers.create('jobs', MATCH, { from: 'now' })
+  expect(await lossesIn(store)).toEqual([])
+  await lose(store, 2)
+  expect(await lossesIn(store)).toEqual(['jobs 2 events'])
+})
+
+test('a count that a compaction has lowered hides no new loss', async () => {
+  const store = await withLoss(await openStore(temporaryFolder()), 5)
+  await store.consumers.acknowledgeMissed('jobs', 5)
+  await store.compact()
+  await lose(store, 1)
+  const { missed = 0 } = (await store.consumers.get('jobs')) ?? {}
+  expect(missed).toBeLessThan(5)
+  expect(await lossesIn(store)).toEqual([`jobs ${missed} events`])
+  await store.consumers.acknowledgeMissed('jobs', missed)
+  expect(await lossesIn(store)).toEqual([])
+})
+
+test('what had expired before a consumer began at the start is no problem', async () => {
+  const store = await memoryStore()
+  await lose(store, 2)
+  await store.append(JOB)
+  const consumer = await store.consume('jobs', MATCH, () => {}, { from: 'start' })
+  await consumer.upTo()
+  expect(await store.problems()).toEqual([])
+  await consumer.close()
+  await store.consumers.reset('jobs', { from: 'start' })
+  await store.consumers.create('pulled', MATCH, { from: 'start' })
+  expect(await lossesIn(store)).toEqual([])
+  await lose(store, 1)
+  expect(await lossesIn(store)).toEqual(
+    ['jobs', 'pulled'].map((name) => `${name} 4 events, 2 of them acknowledged`),
+  )
+})
+
+test('events that a repair has given up are listed', { tags: 'slow' }, async () => {
+  const folder = temporaryFolder()
+  const first = await openStore(folder)
+  await first.consumers.create('jobs', MATCH, { from: 'start' })
+  for (const payload of ['before', 'a payload to be destroyed', 'after'])
+    await first.append({ ...JOB, payload })
+  await first.close()
+  overwrite(folder, 'a payload to be destroyed')
+  expect(await tetralog(['repair', folder, '--yes'])).toMatchObject({ code: 0 })
+  expect(await lossesIn(await openStore(folder))).toEqual(['jobs 1 event'])
+})
+
+test('any node acknowledges for all', async () => {
+  const { a, b } = await twoNodes()
+  await withLoss(a.store)
+  await a.store.consumers.receive('jobs')
+  await b.store.sync()
+  expect(await lossesIn(b.store)).toEqual(['jobs 2 events'])
+  await b.store.consumers.acknowledgeMissed('jobs', 2)
+  await a.store.sync()
+  for (const { store } of [a, b]) expect(await lossesIn(store)).toEqual([])
+})
+
+test('HTTP acknowledges a count', async () => {
+  const store = await withLoss(await memoryStore())
+  const { call } = await served({ store, tokens: tokensFile() })
+  const post = (name: string, body: object) =>
+    call(`/consumers/${name}/acknowledge-missed`, { body, headers: bearer(TOKENS.admin) })
+  for (const body of [{}, { missed: 3 }]) expect((await post('jobs', body)).status).toBe(400)
+  expect((await post('other', { missed: 2 })).status).toBe(404)
+  expect((await post('jobs', { missed: 2 })).json).toMatchObject({ acknowledgedMissed: 2 })
+  expect(await lossesIn(store)).toEqual([])
+})
+
+test('the command line shows and acknowledges a count', { tags: 'slow' }, async () => {
+  const folder = temporaryFolder()
+  const store = await withLoss(await openStore(folder, { shared: true }))
+  const run = (...args: string[]) => tetralog(['consumers', folder, ...args])
+  expect(JSON.parse((await run()).stdout)).toMatchObject({ missed: 2 })
+  for (const count of ['all', '3'])
+    expect((await run('jobs', '--acknowledge-missed', count)).code).not.toBe(0)
+  expect(await run('jobs', '--acknowledge-missed', '2')).toMatchObject({ code: 0 })
+  expect(await lossesIn(store)).toEqual([])
+})
