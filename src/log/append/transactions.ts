@@ -158,7 +158,8 @@ export class Transactions {
 
   /**
    * Runs the function, and returns its failure. The append is validated even then, because the rows may have failed only
-   * since it is a duplicate, or was decided on an outdated state. That takes an up-to-date copy.
+   * since it is a duplicate, or was decided on an outdated state. That takes an up-to-date copy, so without the
+   * journal this rejects with ERR_JOURNAL instead.
    */
   async #run(
     database: JournalTransaction,
@@ -171,7 +172,7 @@ export class Transactions {
       return undefined
     } catch (error) {
       await database.end()
-      await this.#dependencies.catchUp().catch(() => Promise.reject(error))
+      await this.#dependencies.catchUp()
       return { error }
     } finally {
       scope.isRunning = false
@@ -194,7 +195,5 @@ function errorOf(
           'unknown',
         )
   if (hasCode(error, 'ERR_ABORTED')) return appendAborted((error as Error).cause, false)
-  return failure !== undefined && (isRejected || hasCode(error, 'ERR_JOURNAL'))
-    ? failure.error
-    : error
+  return isRejected && failure !== undefined ? failure.error : error
 }
