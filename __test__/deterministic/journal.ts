@@ -1,7 +1,9 @@
 // A journal whose requests and replies are steps.
 import { createHash } from 'node:crypto'
 import type { Journal } from '../../index.js'
+import { JOURNAL_TRANSACTIONS } from '../../src/base/journal-transactions.js'
 import { chance } from './random.js'
+import { SimulatedRows } from './rows.js'
 import { note, type Process, schedule, sim } from './scheduler.js'
 import { delayOf } from './seams/network.js'
 
@@ -13,6 +15,7 @@ export class SimulatedJournal {
   /** Called for each stored entry, before its sender hears of that. */
   onEntry: ((sender: Process, entry: Buffer) => void) | undefined
   readonly #items: { n: number; item: Uint8Array }[] = []
+  readonly rows = new SimulatedRows()
   readonly #watchers = new Set<{ process: Process; wake(): void }>()
 
   #put(n: number, item: Uint8Array, hashBefore: Uint8Array): boolean {
@@ -63,6 +66,7 @@ export class SimulatedJournal {
       async prune() {},
       async close() {},
       ...(hasHints && { watch }),
+      ...{ [JOURNAL_TRANSACTIONS]: this.rows.connect((...args) => this.#put(...args)) },
     }
   }
 }

@@ -14,6 +14,7 @@ import { problems } from './workloads/problems.js'
 import { resets } from './workloads/resets.js'
 import { schemas } from './workloads/schemas.js'
 import { tables } from './workloads/tables.js'
+import { transactions } from './workloads/transactions.js'
 
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   consumers: consumers('consumers'),
@@ -28,6 +29,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   tables,
   schemas,
   problems,
+  transactions,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -242,6 +242,36 @@ export const races = [
     edits: [[DECISION_APPEND, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
   },
   {
+    name: 'entry-is-resent-without-its-rows',
+    workload: 'transactions',
+    mode: 'nodes',
+    edits: [
+      [
+        'cluster/proposer.ts',
+        'this.#settle(inFlight.fence, undefined)',
+        'this.#settle(entry, undefined)',
+      ],
+    ],
+  },
+  {
+    name: 'unknown-commit-is-not-fenced',
+    workload: 'transactions',
+    mode: 'nodes',
+    edits: [['cluster/proposer.ts', 'void database.end()', 'transaction.mayBeStored = false']],
+  },
+  {
+    name: 'abandoned-transaction-stores-its-events',
+    workload: 'transactions',
+    mode: 'nodes',
+    edits: [
+      [
+        'cluster/proposer.ts',
+        'alone !== undefined && !canCommit(transaction)',
+        'transaction && !canCommit(transaction)',
+      ],
+    ],
+  },
+  {
     name: 'statement-outlives-its-rollback',
     workload: 'tables',
     mode: 'embedded',
