@@ -1,7 +1,7 @@
 // A process that is a node, or inserts into a table, as the benchmark orders it to.
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
-import { Store } from 'tetralog'
+import { type NewEvent, Store, type TransactionClient } from 'tetralog'
 import { natsJournal } from 'tetralog/nats'
 import { postgresJournal } from 'tetralog/postgres'
 import { Callers, type Work } from '../link/callers.js'
@@ -29,7 +29,27 @@ const INSERT = {
   name: 'insert',
   text: 'INSERT INTO events (entity, version, fact, scope, clock, payload) VALUES ($1, $2, $3, $4, $5, $6) RETURNING position',
 }
+const ACCOUNTS = `
+  DROP TABLE IF EXISTS accounts;
+  CREATE TABLE accounts (id bigserial PRIMARY KEY, entity text NOT NULL)`
 const pauseMs = 2
+
+const insertAccount = (sql: TransactionClient, entity: string) =>
+  sql.query('INSERT INTO accounts (entity) VALUES ($1)', [entity])
+
+/** All connections are made before the first insert. */
+async function poolOf(connectionString: string, max: number, tables: string): Promise<pg.Pool> {
+  const pool = new pg.Pool({ connectionString, max })
+  await pool.query(tables)
+  const clients = await Promise.all(Array.from({ length: max }, () => pool.connect()))
+  for (const client of clients) client.release()
+  return pool
+}
+
+function insertOf({ entity, expect, fact, scope, clock, payload }: NewEvent<WorkloadEvent>) {
+  const version = typeof expect === 'number' ? expect + 1 : 0
+  return { ...INSERT, values: [entity, version, fact, scope, clock, payload] }
+}
 
 let store: Store
 let callers: Callers
@@ -45,15 +65,39 @@ const orders = {
     close = () => store.close()
   },
 
-  /** All connections are made before the first insert. */
+  /** Each append commits a row too. */
+  async joinWithRows(
+    path: string,
+    connectionString: string,
+    name: string,
+    max: number,
+  ): Promise<void> {
+    const pool = await poolOf(connectionString, max, ACCOUNTS)
+    store = await Store.open(path, { journal: postgresJournal({ connectionString, name, pool }) })
+    callers = new Callers((event) =>
+      store.append<WorkloadEvent>(event, {
+        transaction: (sql) => insertAccount(sql, event.entity),
+      }),
+    )
+    close = () => store.close().then(() => pool.end())
+  },
+
   async makeTable(connectionString: string, max: number): Promise<void> {
-    const pool = new pg.Pool({ connectionString, max })
-    await pool.query(TABLE)
-    const clients = await Promise.all(Array.from({ length: max }, () => pool.connect()))
-    for (const client of clients) client.release()
-    callers = new Callers(({ entity, expect, fact, scope, clock, payload }) => {
-      const version = typeof expect === 'number' ? expect + 1 : 0
-      return pool.query({ ...INSERT, values: [entity, version, fact, scope, clock, payload] })
+    const pool = await poolOf(connectionString, max, TABLE)
+    callers = new Callers((event) => pool.query(insertOf(event)))
+    close = () => pool.end()
+  },
+
+  /** Each transaction inserts a row and an event. */
+  async makeTables(connectionString: string, max: number): Promise<void> {
+    const pool = await poolOf(connectionString, max, `${TABLE}; ${ACCOUNTS}`)
+    callers = new Callers(async (event) => {
+      const client = await pool.connect()
+      await client.query('BEGIN')
+      await insertAccount(client, event.entity)
+      await client.query(insertOf(event))
+      await client.query('COMMIT')
+      client.release()
     })
     close = () => pool.end()
   },

@@ -121,6 +121,30 @@ export async function writing(
   })
   await measure({ ...about, name: nameOfLone, contenders: [...oneNode(1), table(1, 1)] })
 
+  for (const callers of [1, 16]) {
+    const afterOrder = async (ordered: Promise<void>) => {
+      await ordered
+      const rate = await rateOf([first], callers, ms)
+      await first.order('close')
+      return rate
+    }
+    const withRows = (folder: string) =>
+      afterOrder(first.order('joinWithRows', folder, connectionString, randomUUID(), callers))
+    const plain = () => afterOrder(first.order('makeTables', connectionString, callers))
+    await measure({
+      ...about,
+      name: `an event and a row in one transaction, ${callers} ${callers === 1 ? 'caller' : 'callers'}`,
+      contenders: [
+        {
+          name: 'one node, PostgreSQL',
+          kind: 'tetralog',
+          round: () => inFreshFolder(settings, withRows),
+        },
+        { name: 'two tables', kind: 'peer', round: plain },
+      ],
+    })
+  }
+
   const count = Math.ceil(settings.events / eventsForOneArrival)
   const warming = Math.ceil(count * warmingShare)
   const arrivals = async (journal: Journal) => {
