@@ -372,7 +372,7 @@ export interface NativeProposal {
   /** Whether any outcome reports stored events, from this change or an earlier one. */
   readonly hasReceipts: boolean
   /** If the events are those of an append that must be alone, that append's sequence number. */
-  readonly alone?: number | undefined
+  readonly alone?: number
 }
 
 /** A compressed range of a file. */
