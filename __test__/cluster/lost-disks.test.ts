@@ -5,6 +5,7 @@ import { rmSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Journal, Store } from '../../index.js'
+import { homeOf } from '../../src/base/journal-home.js'
 import { natsJournal } from '../../src/journals/nats.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import {
@@ -69,7 +70,7 @@ function startLoad(urls: readonly string[]) {
   }
 }
 
-async function loseEachDisk(address: string, journal: Journal): Promise<void> {
+async function loseEachDisk(address: string, journal: Journal, clones: boolean): Promise<void> {
   const ports = new Set<number>()
   while (ports.size < 3) ports.add(await freePort())
   const nodes = [...ports].map((port) => {
@@ -82,6 +83,9 @@ async function loseEachDisk(address: string, journal: Journal): Promise<void> {
   const load = startLoad(nodes.map(({ url }) => url))
   await load.progress()
   await journal.prune(2).finally(() => journal.close())
+  // On PostgreSQL, the nodes soon notice that the journal no longer has the whole store, and upload a base.
+  const hasBase = async () => expect((await homeOf(journal)?.list())?.length).toBeGreaterThan(0)
+  if (!clones) await vi.waitFor(hasBase, 30_000).finally(() => journal.close())
 
   for (const node of Array.from({ length: SCALE }, () => nodes).flat()) {
     await node.process.stop('SIGKILL')
@@ -93,7 +97,7 @@ async function loseEachDisk(address: string, journal: Journal): Promise<void> {
     await eventually(async () => expect((await fetch(`${node.url}/health/ready`)).status).toBe(200))
     await using files = await Store.open(node.folder, { readOnly: true })
     expect(await files.head()).toBeGreaterThanOrEqual(newest)
-    expect(node.process.logs('cloning')).not.toEqual([])
+    expect(node.process.logs('cloning').length > 0).toBe(clones)
     await load.progress()
   }
 
@@ -117,15 +121,12 @@ test.skipIf(!hasPostgres)(
   async () => {
     const { connectionString, stop } = await startPostgres()
     onTestFinished(stop)
-    await loseEachDisk(connectionString, postgresJournal({ connectionString, name }))
+    await loseEachDisk(connectionString, postgresJournal({ connectionString, name }), false)
   },
 )
 
-// Only in long runs, with TETRALOG_CASES above 1.
-if (SCALE > 1) {
-  test.skipIf(!hasNats)('no event is lost with the disks of all nodes, on NATS', async () => {
-    const { servers, stop } = await startNats()
-    onTestFinished(stop)
-    await loseEachDisk(servers.join(), natsJournal({ servers, name }))
-  })
-}
+test.skipIf(!hasNats)('no event is lost with the disks of all nodes, on NATS', async () => {
+  const { servers, stop } = await startNats()
+  onTestFinished(stop)
+  await loseEachDisk(servers.join(), natsJournal({ servers, name }), true)
+})

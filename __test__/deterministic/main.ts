@@ -42,6 +42,8 @@ const SMALL: Record<keyof typeof SIZES, readonly number[]> = {
   pageEntries: [2, 8],
   inlineEntries: [0, 2],
   commitValues: [1, 2],
+  basePieceBytes: [5000, 20_000],
+  baseReplayEntries: [10, 50],
 }
 const USUAL = { ...SIZES }
 

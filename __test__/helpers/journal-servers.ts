@@ -212,6 +212,8 @@ export interface Postgres {
   query(text: string, values?: unknown[]): Promise<Record<string, unknown>[]>
   /** Makes the standby a primary, which has no standby itself. Kill or freeze the other one first. */
   promote(): Promise<void>
+  /** Makes a base backup. The result restores the primary from it, up to a point from `pg_create_restore_point()`. */
+  backUp(): Promise<(point: string) => Promise<void>>
   stop(): Promise<void>
 }
 
@@ -299,8 +301,27 @@ export async function startPostgres({
       port = standby.port
       await query('SELECT pg_promote()')
     }
+    const backUp = async () => {
+      const inFolder = (program: string, ...args: string[]) =>
+        promisify(execFile)(program, args, { ...nobody, cwd: primary.folder })
+      const tool = join(dirname(postgresProgram), 'pg_basebackup')
+      await query("SELECT pg_create_physical_replication_slot('keeps_the_wal', true)")
+      await inFolder(tool, '-D', 'backup', '-d', postgresUrl(port), '--no-sync', '-c', 'fast')
+      return async (point: string) => {
+        await primary.kill()
+        const recovery = [
+          `restore_command = 'cp ../old/pg_wal/%f %p'`,
+          `recovery_target_name = '${point}'`,
+          `recovery_target_action = 'promote'`,
+        ]
+        await inFolder('sh', '-c', 'mv data old && mv backup data && touch data/recovery.signal')
+        fs.appendFileSync(join(primary.folder, 'data/postgresql.conf'), recovery.join('\n'))
+        await primary.start()
+        await eventually(() => query('SELECT pg_current_wal_lsn()'))
+      }
+    }
     const connectionString = postgresUrl(...servers.map((server) => server.port))
-    return { connectionString, primary, standby, query, promote, stop }
+    return { connectionString, primary, standby, query, promote, backUp, stop }
   } catch (error) {
     await stop()
     throw error

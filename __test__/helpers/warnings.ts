@@ -14,6 +14,7 @@ export const OUTAGE_WARNINGS = ['TASK_FAILING', 'TETRALOG_HANDLER_FAILED']
  * machine, so tests assert `problems()` instead.
  */
 export const LOGGED_LATER = [
+  'BASE_MISSING',
   'BUCKET_UNUSED',
   'CONSUMER_FAILING',
   'CONSUMER_PAUSED',

@@ -34,7 +34,7 @@ const TABLE: Record<Permission, string> = {
   append: `append sync upload confirm setValues turn joinLock saveState deleteSnapshots runProjection beginProjection saveProjection touchProjection
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone noteErasureOutcome awaitCopy`,
-  admin: `inclusion forward forwardPull removeNode noteBackup delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
+  admin: `inclusion forward forwardPull removeNode noteBackup noteDefaultVault delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
     setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage acknowledgeMissed offerRevealing`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>

@@ -118,7 +118,7 @@ const RPC_DENIED =
   cluster savedPlace writerStats writerProblems checkDamage deleteDryRun undeleteDryRun awaitConsumer getConsumer treeHead consistency setValues saveState
   deleteSnapshots runProjection beginProjection saveProjection touchProjection holdConsumer saveConsumer saveConsumers noteHandover inclusion
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer revealErrors readClock
-  forward removeNode noteBackup delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
+  forward removeNode noteBackup noteDefaultVault delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone noteErasureOutcome purgeValues
   acknowledgeMissed offerRevealing callRoll awaitCopy
   setSchemaFacts noteCheckedSchemas recordConversions forgetConversions

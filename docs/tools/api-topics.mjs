@@ -30,7 +30,7 @@ export const TOPICS = [
     file: 'events',
     title: 'Events and appends',
     summary: 'New and recorded events, append conditions, receipts, schemas, ids and clocks.',
-    sources: /^types\/(events|appends|schemas)$|^log\/codec\//,
+    sources: /^types\/(events|appends|transactions|schemas)$|^log\/codec\//,
   },
   {
     file: 'reading',

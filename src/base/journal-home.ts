@@ -38,13 +38,15 @@ export interface JournalHome extends HomeCalls {
   readonly keepMs: number
 }
 
-export interface HomeWithVault extends JournalHome {
+/** What only the thread that has created the journal can use. */
+export interface OwnHome extends JournalHome {
+  /** Lists the names of all stores in the database. */
+  stores(): Promise<string[]>
   /** Creates the journal of the store's default vault. */
   vault(): Journal
 }
 
-export const homeOf = (journal: Journal): HomeWithVault | undefined =>
-  Reflect.get(journal, JOURNAL_HOME)
+export const homeOf = (journal: Journal): OwnHome | undefined => Reflect.get(journal, JOURNAL_HOME)
 
 export type HomeCall = keyof HomeCalls
 

@@ -18,4 +18,8 @@ export const SIZES = {
   inlineEntries: 64,
   /** The maximum number of writes in one commit of the state log. A node rejects a commit with many more values. */
   commitValues: 4096,
+  /** How many bytes of a file make one piece of a base. A piece always ends with a whole frame. */
+  basePieceBytes: 2 << 20,
+  /** A new base is due once an empty node would have to replay this many entries of the journal. */
+  baseReplayEntries: 20_000,
 }

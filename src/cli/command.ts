@@ -33,6 +33,8 @@ export type OptionValues<O extends Options> = {
 export interface Invocation<O extends Options> {
   /** The positional arguments. */
   readonly args: readonly string[]
+  /** The connection string, if DIR is the URL of a PostgreSQL database. `args` has it without its password. */
+  readonly database?: string | undefined
   readonly values: OptionValues<O>
   readonly terminal: Terminal
   /** Aborted by ^C, and by other signals that end a process. */

@@ -19,7 +19,8 @@ export function overview(commands: Readonly<Record<string, CliCommand>>): string
   for (const [name, { summary }] of Object.entries(commands)) program.command(name).summary(summary)
   return `${program.helpInformation()}
 'tetralog help COMMAND' shows a command's options and examples. 'tetralog --version' shows the version.
-DIR is the directory of a store, which a service may have open, or the URL of a server.
+DIR is the directory of a store, which a service may have open, the URL of a server, or the
+postgres:// URL of a database that holds a store.
 Output is a table on a terminal. In a pipe it is JSON, with one object per line.`
 }
 

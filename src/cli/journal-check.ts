@@ -27,7 +27,7 @@ import { type STORE, withReader } from './stores.js'
 import { counted } from './terminal.js'
 import { shellWord } from './text.js'
 
-type CheckCall = Invocation<typeof JOURNAL & typeof STORE>
+type CheckCall = Invocation<typeof JOURNAL & Omit<typeof STORE, keyof typeof JOURNAL>>
 
 /** What was read from one of the named nodes or backups. */
 interface CopyStatus extends StoreCopy {

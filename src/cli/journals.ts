@@ -4,7 +4,8 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
 import { pathToFileURL } from 'node:url'
-import { isUnavailable, withAdvice } from '../cluster/errors.js'
+import { homeOf, type OwnHome } from '../base/journal-home.js'
+import { isUnavailable, unavailable, withAdvice } from '../cluster/errors.js'
 import { checkedJournal } from '../cluster/options.js'
 import type { Journal } from '../types/index.js'
 import { type Options, type OptionValues, UsageError, variable } from './command.js'
@@ -21,6 +22,15 @@ export const JOURNAL = {
     type: 'string',
     value: 'NAME',
     help: "the journal's name, which is the same on all nodes; default: TETRALOG_JOURNAL_NAME",
+  },
+} as const satisfies Options
+
+/** The option of all commands that take the URL of a database for DIR. */
+export const DATABASE = {
+  'journal-name': {
+    type: 'string',
+    value: 'NAME',
+    help: 'if DIR is a postgres:// URL: which of its stores, if it has several; default: TETRALOG_JOURNAL_NAME',
   },
 } as const satisfies Options
 
@@ -48,6 +58,8 @@ const addressOf = (values: JournalValues) => values.journal ?? variable('TETRALO
 const nameOf = (values: JournalValues) =>
   values['journal-name'] ?? (env.TETRALOG_JOURNAL_NAME || undefined)
 
+export const isDatabaseUrl = (word: string): boolean => kindOf(word) === KINDS[0]
+
 export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
 
 /** Returns a message if `--journal-name` was passed for a module, which names its journal itself. */
@@ -70,17 +82,47 @@ export async function journalOf(values: JournalValues): Promise<Journal | undefi
   const source = values.journal === undefined ? 'TETRALOG_JOURNAL' : '--journal'
   const kind = kindOf(address)
   if (kind === undefined) return journalIn(address, source)
-  if (name === undefined) {
-    throw new UsageError(
-      'the name of the journal is missing: pass --journal-name NAME, or set TETRALOG_JOURNAL_NAME. All nodes of a store use the same name',
-    )
-  }
+  if (name === undefined) throw new UsageError(NAME_IS_MISSING)
+  return make(kind, address, name, source)
+}
+
+const NAME_IS_MISSING =
+  'the name of the journal is missing: pass --journal-name NAME, or set TETRALOG_JOURNAL_NAME. All nodes of a store use the same name'
+
+function make(
+  kind: (typeof KINDS)[number],
+  address: string,
+  name: string,
+  source: string,
+): Promise<Journal> {
   return kind.make(address, name).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ERR_INVALID_ARGUMENT') throw error
     throw new UsageError(
       withFlag(error, (argument) => (argument === 'settings.name' ? '--journal-name' : source)),
     )
   })
+}
+
+/** Returns the journal of the store in a database that was passed as DIR. If the database has only one, it needs no name. */
+export async function journalAt(url: string, values: JournalValues): Promise<Journal> {
+  const journalNamed = (name: string) => make(KINDS[0], url, name, 'DIR')
+  const given = nameOf(values)
+  if (given !== undefined) return journalNamed(given)
+  const any = await journalNamed('any')
+  const [name, ...others] = await (homeOf(any) as OwnHome)
+    .stores()
+    .catch((error: unknown) =>
+      Promise.reject(withJournalAdvice(unavailable({ ...any, label: undefined }, error))),
+    )
+    .finally(() => any.close())
+  if (name === undefined)
+    throw new UsageError(
+      'the database has no store: to make one, pass --create and --journal-name NAME',
+    )
+  if (others.length === 0) return journalNamed(name)
+  throw new UsageError(
+    `the database has several stores: choose one of ${[name, ...others].join(', ')} with --journal-name`,
+  )
 }
 
 export async function requiredJournal(values: JournalValues): Promise<Journal> {

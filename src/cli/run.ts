@@ -37,7 +37,7 @@ import { token } from './commands/token.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
-import { isJournalUrl } from './journals.js'
+import { isDatabaseUrl, isJournalUrl } from './journals.js'
 import { withKeyAdvice } from './keys.js'
 import { OutputClosed, type StandardStreams, Terminal } from './terminal.js'
 import { withoutPasswords } from './text.js'
@@ -161,12 +161,20 @@ async function runCommand(
   const { args, values } = parseCommandLine(command, argv)
   // In other commands, only the first argument is a location. The rest are names or payloads, which may look like URLs.
   const locations = command.needsFiles || 'journal' in command.options ? args : args.slice(0, 1)
-  if (locations.some(isJournalUrl)) {
+  const takesDatabase =
+    command === serve || (command !== journal && 'journal-name' in command.options)
+  const database = takesDatabase && isDatabaseUrl(args[0] ?? '') ? args[0] : undefined
+  if (database !== undefined) args[0] = withoutPasswords(database)
+  if (takesDatabase && command !== serve && database === undefined && 'journal-name' in values)
+    throw new UsageError(
+      '--journal-name is for a database: pass its postgres:// URL as DIR, or leave the option out',
+    )
+  if (locations.slice(database === undefined ? 0 : 1).some(isJournalUrl)) {
     throw new UsageError('the address of a journal is not a directory: put it after --journal')
   }
   const { signal } = stop
   const terminal = new Terminal(streams, stop, values as { json?: boolean; table?: boolean })
-  const code = await command.run({ args, values, terminal, signal })
+  const code = await command.run({ args, database, values, terminal, signal })
   // A signal is the normal way to stop a server, but `flush()` would throw it as an error.
   if (command !== serve) await terminal.flush()
   return code ?? 0

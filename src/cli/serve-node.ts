@@ -7,7 +7,7 @@ import { readTexts } from '../server/core/watched-files.js'
 import type { NodeLink, StoreOptions } from '../types/index.js'
 import type { ServeOptions } from '../types/serving.js'
 import { type Options, type OptionValues, UsageError, variable, wholeNumber } from './command.js'
-import { JOURNAL, journalOf } from './journals.js'
+import { JOURNAL, journalAt, journalOf } from './journals.js'
 
 export const NODE = {
   ...JOURNAL,
@@ -34,8 +34,11 @@ type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'link'>
 export async function nodeOptionsOf(
   values: OptionValues<typeof NODE>,
   tls: ServeOptions['tls'],
+  database: string | undefined,
 ): Promise<NodeOptions> {
-  const journal = await journalOf(values)
+  if (database !== undefined && values.journal !== undefined)
+    throw new UsageError('DIR is the URL of a database, which is the journal: leave out --journal')
+  const journal = await (database === undefined ? journalOf(values) : journalAt(database, values))
   if (journal === undefined) {
     const passed = Object.keys(NODE).find((name) => name in values)
     if (passed === undefined) return {}

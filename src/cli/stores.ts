@@ -9,25 +9,27 @@ import { refuseUnvalidated } from '../features/schemas/opening.js'
 import type { PayloadSchemas } from '../log/append/payload-schemas.js'
 import { commandSettings } from '../open/bucket/options.js'
 import { restoreIfVacant, restorePoints } from '../open/bucket/restore.js'
+import { openWithoutDirectory } from '../open/open.js'
 import { storeOptions } from '../open/options.js'
 import { openForCommand } from '../open/path.js'
 import { readDiscoveryFile } from '../open/shared/discovery-file.js'
 import { isUnfinishedClone, isVacant } from '../open/staging.js'
 import { isServerUrl } from '../rpc/address.js'
 import { contextOf, Store, storeOf } from '../store.js'
-import type { BucketOptions } from '../types/index.js'
+import type { BucketOptions, StoreOptions } from '../types/index.js'
 import { BUCKET, bucketOf, NO_BUCKET, withBucketFlags } from './buckets.js'
 import { type Invocation, UsageError } from './command.js'
+import { DATABASE, journalAt, withJournalAdvice } from './journals.js'
 import { integrityOf, KEYS, readKeys, refuseKeyOptions, type SIGNER } from './keys.js'
 import { createStore } from './new-store.js'
 import { SCHEMAS, schemasFlagOf, schemasIn, withSchemasFlag } from './schemas.js'
 import { connect, explainServerError, refuseServerOptions, SERVER } from './servers.js'
 
 /** Options of all commands that take a directory or a URL for DIR. */
-export const STORE = { ...KEYS, ...BUCKET, ...SERVER } as const
+export const STORE = { ...KEYS, ...BUCKET, ...SERVER, ...DATABASE } as const
 
 /** Options of the commands that change the store. */
-export const WRITTEN_STORE = { ...KEYS, ...BUCKET, ...NO_BUCKET, ...SERVER } as const
+export const WRITTEN_STORE = { ...KEYS, ...BUCKET, ...NO_BUCKET, ...SERVER, ...DATABASE } as const
 
 /** Options of the commands that append. */
 export const APPENDED_STORE = { ...SCHEMAS, ...WRITTEN_STORE } as const
@@ -48,8 +50,24 @@ export const withSigner = <T>(call: StoreCall, work: Work<T>): Promise<T> =>
 async function openReader(call: StoreCall, directory: string, signs: boolean): Promise<Store> {
   const { signal, terminal, values } = call
   const integrity = integrityOf(values, signs)
+  if (call.database !== undefined) return openDatabase(call, call.database, { integrity })
   const [bucket, onProgress] = [bucketOf(values), terminal.progress]
   return Store.open(directory, { readOnly: true, integrity, bucket, signal, onProgress })
+}
+
+/** The command becomes a node for as long as it runs. */
+async function openDatabase(
+  { signal, terminal, values }: StoreCall,
+  url: string,
+  {
+    schemas,
+    ...given
+  }: Pick<StoreOptions, 'integrity' | 'create'> & { readonly schemas?: PayloadSchemas | undefined },
+): Promise<Store> {
+  const journal = await journalAt(url, values)
+  const own = { create: false, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, journal }
+  const options = storeOptions({ ...own, ...given, onProgress: terminal.progress })
+  return storeOf(await openWithoutDirectory({ ...options, schemas }, () => undefined))
 }
 
 /**
@@ -67,6 +85,12 @@ export function withWriter<T>(
   const defaults = storeOptions({ create, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, onProgress })
   let removeIfUnused: (() => Promise<void>) | undefined
   const open = async (directory: string): Promise<Store> => {
+    if (call.database !== undefined)
+      return openDatabase(call, call.database, {
+        create,
+        schemas,
+        integrity: integrityOf(call.values, false),
+      })
     const path = directoryOf(directory)
     const bucket = bucketOf(call.values)
     const settings = bucket && (await commandSettings(bucket, path))
@@ -151,12 +175,17 @@ async function withStore<T>(
   for (const flag of ['bucket', 'no-bucket'] as const)
     if (isServer && call.values[flag] !== undefined)
       throw new UsageError(`--${flag} is for a directory: a server has its own, so leave it out`)
+  if (call.database !== undefined && call.values.bucket !== undefined)
+    throw new UsageError(
+      '--bucket is for a directory: the database holds the whole store, so leave it out',
+    )
   if (isServer) refuseKeyOptions(call.values)
   else refuseServerOptions(call)
   const store = isServer
     ? await connect(call)
     : await open(location).catch(async (error: unknown) => {
         if (error instanceof UsageError) throw error
+        if (call.database !== undefined) throw withJournalAdvice(error)
         throw new Error(await explainOpenError(location, error), { cause: error })
       })
   call.terminal.clearProgress()

@@ -31,3 +31,14 @@ export const REMOVE_NODE: CallDeclaration<string, boolean> = {
   writes: 'once',
   decides: true,
 }
+
+/** The state value that is set while the store's program uses the default vault. */
+export const DEFAULT_VAULT = 'defaultVault'
+
+/** Sets or removes that value. */
+export const NOTE_DEFAULT_VAULT: CallDeclaration<boolean, void> = {
+  name: 'noteDefaultVault',
+  action: 'Store.open()',
+  right: 'admin',
+  writes: 'checkpoint',
+}

@@ -13,10 +13,17 @@ const RETRY = 'Reads still work; retry the write when it is back.'
 const CLONE =
   "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'. If it has a bucket, give it a new prefix too."
 
+const RESTART =
+  'Nothing is written here until this node is restarted. It then continues from the database, and sets its own files aside if they have writes that the database lacks.'
+const REFILL = 'Restart this node, which then replaces its files from the database.'
+
+const usesBase = (journal: Journal): boolean => 'usesBase' in journal && journal.usesBase === true
+const recoveryOf = (journal: Journal): string => (usesBase(journal) ? RESTART : RECOVERY)
+
 export const nameOf = ({ label }: Journal): string =>
   label === undefined ? 'The journal' : `The journal ${label}`
 
-function journalError(reason: JournalReason, message: string, item?: number): JournalError {
+export function journalError(reason: JournalReason, message: string, item?: number): JournalError {
   const fields = { code: 'ERR_JOURNAL', message, retryable: reason === 'away' }
   return new CodedError(fields, { reason, item }) as unknown as JournalError
 }
@@ -58,7 +65,7 @@ export function staleCopy(reason: NodeProblem['reason']): JournalError {
 export function shortened(journal: Journal, last: number, item: number): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} ends at entry ${last}, but this node has applied entry ${item}: it was truncated, or is a different journal. ${RECOVERY}`,
+    `${nameOf(journal)} ends at entry ${last}, but this node has applied entry ${item}: it was truncated, or is a different journal. ${recoveryOf(journal)}`,
     last + 1,
   )
 }
@@ -67,7 +74,7 @@ export function shortened(journal: Journal, last: number, item: number): Journal
 export function shorterThanLog(journal: Journal, last: number, found: string): JournalError {
   return journalError(
     'shortened',
-    `${nameOf(journal)} has lost what came after entry ${last}: ${found}. ${RECOVERY}`,
+    `${nameOf(journal)} has lost what came after entry ${last}: ${found}. ${recoveryOf(journal)}`,
     last + 1,
   )
 }
@@ -75,7 +82,7 @@ export function shorterThanLog(journal: Journal, last: number, found: string): J
 export function changed(journal: Journal, item: number, found: string): JournalError {
   return journalError(
     'changed',
-    `${nameOf(journal)} has changed at entry ${item} or before: ${found}. ${RECOVERY}`,
+    `${nameOf(journal)} has changed at entry ${item} or before: ${found}. ${recoveryOf(journal)}`,
     item,
   )
 }
@@ -105,10 +112,32 @@ export function notCloned(journal: Journal, problems: string): JournalError {
 }
 
 export function pruned(journal: Journal, needed: number, first: number): JournalError {
-  return behind(
-    journal,
-    needed,
-    `no longer has entry ${needed}, which this node needs: the next one is ${first}`,
+  const found = `no longer has entry ${needed}, which this node needs: the next one is ${first}`
+  return usesBase(journal)
+    ? journalError('behind', `${nameOf(journal)} ${found}. ${REFILL}`, needed)
+    : behind(journal, needed, found)
+}
+
+/** An empty node cannot start, because only other nodes have a part of the store. */
+export function incompleteDatabase(journal: Journal, why: string): JournalError {
+  return journalError(
+    'behind',
+    `${nameOf(journal)} cannot fill an empty node, because ${why}. Start a node that has the store in its directory, and wait until its problems() no longer lists BASE_MISSING. A cluster with a bucket has no base: use 'tetralog clone' there. If no node is left, restore the database from a backup.`,
+    1,
+  )
+}
+
+export function missingStore(journal: Journal): JournalError {
+  return journalError(
+    'missing',
+    `${nameOf(journal)} is empty, so there is no store. Check its name, or make the store with create: true (--create).`,
+  )
+}
+
+export function newerBase(journal: Journal): JournalError {
+  return journalError(
+    'newer',
+    `${nameOf(journal)} has a base in a format that this version cannot read: upgrade this node.`,
   )
 }
 

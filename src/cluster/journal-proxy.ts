@@ -4,6 +4,14 @@ import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { messageOf } from '../base/describe.js'
 import { fromData } from '../base/error-data.js'
+import {
+  callHome,
+  type HomeCall,
+  type HomeCalls,
+  homeOf,
+  homeOver,
+  JOURNAL_HOME,
+} from '../base/journal-home.js'
 import { Link } from '../base/loop/link.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
@@ -14,6 +22,7 @@ type Request = readonly [id: number, Method, unknown[], Omit<JournalCallOptions,
 
 interface ApplicationSide {
   run(request: Request): unknown
+  runAtHome(request: readonly [HomeCall, unknown[]]): unknown
   watch(watches: boolean): void
 }
 
@@ -28,6 +37,9 @@ export interface ProxiedSettings {
   readonly label: string | undefined
   readonly maxItemBytes: number | undefined
   readonly canWatch: boolean
+  /** Set if the journal has a home. */
+  readonly keepMs: number | undefined
+  readonly isTemporary: boolean | undefined
   readonly timeoutMs: number
   readonly link:
     | (Omit<NonNullable<NodeSettings['link']>, 'url'> & { readonly url: string })
@@ -38,8 +50,19 @@ export interface ProxiedSettings {
 const unshared = (bytes: Uint8Array): Uint8Array =>
   bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
 
+function throwPostable(error: NodeJS.ErrnoException): never {
+  const message = messageOf(error) || messageOf(error?.code ?? error)
+  throw fromData({ code: 'ERR_JOURNAL', message })
+}
+
 /** The application's side of the proxy. It runs the calls that arrive on the returned port. */
-export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): ProxiedSettings {
+export function proxyJournal({
+  journal,
+  timeoutMs,
+  link,
+  isTemporary,
+}: NodeSettings): ProxiedSettings {
+  const home = homeOf(journal)
   const { port1: here, port2: port } = new MessageChannel()
   let unwatch: (() => void) | undefined
   const run = async ([id, method, given, options]: Request): Promise<unknown> => {
@@ -54,11 +77,8 @@ export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): Proxie
       : value
   }
   const writer: Link<WriterSide> = new Link<WriterSide>(here, {
-    run: (request) =>
-      run(request).catch((error: NodeJS.ErrnoException) => {
-        const message = messageOf(error) || messageOf(error?.code ?? error)
-        throw fromData({ code: 'ERR_JOURNAL', message })
-      }),
+    run: (request) => run(request).catch(throwPostable),
+    runAtHome: ([call, args]) => callHome(home as HomeCalls, call, args).catch(throwPostable),
     watch(watches) {
       unwatch?.()
       unwatch = watches ? tryWatch(journal, () => writer.notify('wake', undefined)) : undefined
@@ -71,6 +91,8 @@ export function proxyJournal({ journal, timeoutMs, link }: NodeSettings): Proxie
     label: journal.label,
     maxItemBytes: journal.maxItemBytes,
     canWatch,
+    keepMs: home?.keepMs,
+    isTemporary,
     timeoutMs,
     link: link && { ...link, url: link.url.href },
   }
@@ -82,6 +104,8 @@ export function journalFromProxy({
   label,
   maxItemBytes,
   canWatch,
+  keepMs,
+  isTemporary,
   timeoutMs,
   link,
 }: ProxiedSettings): NodeSettings {
@@ -113,6 +137,11 @@ export function journalFromProxy({
     prune: (below, options) => call('prune', [below], options),
     close: () => call('close', []),
     ...(canWatch && { watch }),
+    ...(keepMs !== undefined && {
+      [JOURNAL_HOME]: homeOver(keepMs, async (...request) =>
+        application.call('runAtHome', request),
+      ),
+    }),
   }
-  return { journal, timeoutMs, link: link && { ...link, url: new URL(link.url) } }
+  return { journal, timeoutMs, isTemporary, link: link && { ...link, url: new URL(link.url) } }
 }

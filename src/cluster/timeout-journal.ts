@@ -2,6 +2,7 @@
 // every failure becomes ERR_JOURNAL.
 import { isUint8Array } from 'node:util/types'
 import { closed } from '../base/errors.js'
+import { callHome, homeOf, homeOver, type JournalHome } from '../base/journal-home.js'
 import { clearTimeout, now, setTimeout } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
@@ -44,6 +45,10 @@ export function tryWatch(journal: Journal, wake: () => void): (() => void) | und
 export class TimeoutJournal implements Journal {
   readonly label: string | undefined
   readonly maxItemBytes: number | undefined
+  /** Set if the journal's database can hold the whole store. */
+  readonly home: JournalHome | undefined
+  /** Whether the node can start from a base. The advice in errors depends on that. */
+  usesBase = false
   /** Whether any call has succeeded or made progress. */
   hasAnswered = false
   /** Called while the bytes of a slow read are arriving. */
@@ -59,6 +64,16 @@ export class TimeoutJournal implements Journal {
     this.maxItemBytes = journal.maxItemBytes
     this.#journal = journal
     this.#timeoutMs = timeoutMs
+    const home = homeOf(journal)
+    // These calls have no timeout here, because the journal itself tells a slow transfer from a dead connection.
+    this.home =
+      home &&
+      homeOver(home.keepMs, async (call, args) => {
+        if (this.#isClosed) throw closed()
+        return await callHome(home, call, args).catch((error: unknown) => {
+          throw this.#isClosed ? closed() : unavailable(this, error)
+        })
+      })
   }
 
   put(

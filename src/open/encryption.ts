@@ -40,7 +40,7 @@ const ARGUMENT = 'options.encryption'
 const KEYS = ['keys', 'vault', 'personal', 'clear', 'vaultIsBackedUp'] as const
 
 /** Returns the context of a value if it is a `Store`. */
-type ContextOf = (value: unknown) => StoreContext | undefined
+export type ContextOf = (value: unknown) => StoreContext | undefined
 
 interface EncryptingOptions {
   readonly encryption?: unknown
@@ -141,7 +141,8 @@ export async function vaultOf(
   const secret = checkSecret(fields.keys, `${argument}.keys`)
   const store = contextOf(fields.vault)
   if (store === undefined) {
-    const problem = 'must be another Store: await Store.open() or Store.connect() first'
+    const problem =
+      'must be another Store: await Store.open() or Store.connect() first. Only a store with postgresJournal() has a default vault'
     throw invalidArgument(`${argument}.vault`, problem)
   }
   const text = await readSecret(secret, `${argument}.keys`, [path, store.path])

@@ -5,7 +5,7 @@ import { thisProcess } from '../base/conditions.js'
 import { messageOf } from '../base/describe.js'
 import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
-import { FORWARD, REMOVE_NODE } from '../cluster/calls.js'
+import { DEFAULT_VAULT, FORWARD, NOTE_DEFAULT_VAULT, REMOVE_NODE } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { answerForwarded, FORWARD_PULL } from '../cluster/pull-forwarder.js'
 import { removeNodeHere } from '../cluster/removal.js'
@@ -164,6 +164,9 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
   handle(logCalls.CALL_ROLL, async ({ cluster }) => cluster?.callRoll() ?? false),
   handle(logCalls.CHECK_DAMAGE, checkDamage),
   handle(FORWARD, (context, forwarded) => clusterOf(context).validate(forwarded)),
+  handle(NOTE_DEFAULT_VAULT, ({ state }, isDefault) =>
+    state.set('node', DEFAULT_VAULT, isDefault ? Uint8Array.of(1) : undefined, -1),
+  ),
   handleOnce(REMOVE_NODE, (context, id, effect) =>
     removeNodeHere(clusterOf(context).members, id, effect),
   ),

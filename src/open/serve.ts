@@ -134,7 +134,8 @@ interface ServerThread {
  * because it does not trust those who can write its directory.
  */
 function tokenDirectoryOf(context: StoreContext, settings: ListenSettings): string | undefined {
-  if (hasOwnTokens(settings) || context.info.readOnly || context.integrity) return undefined
+  const { info, integrity, isTemporary } = context
+  if (hasOwnTokens(settings) || info.readOnly || integrity || isTemporary) return undefined
   return context.shared?.directory ?? (context as WriterContext).directory
 }
 

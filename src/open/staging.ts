@@ -44,6 +44,10 @@ const RENAMING_MS = 10_000
 export const isUnfinishedClone = (directory: string): boolean =>
   existsSync(join(directory, STAGE)) && !existsSync(join(directory, 'MANIFEST'))
 
+/** Whether a name in a directory makes that directory occupied. */
+export const isStoreEntry = (name: string): boolean =>
+  name !== LOST_AND_FOUND && name !== LOCK && name[0] !== '.'
+
 /**
  * Whether a directory is missing, is empty, or holds only the remains of an interrupted copy. Like the engine, this
  * ignores hidden files.
@@ -51,7 +55,7 @@ export const isUnfinishedClone = (directory: string): boolean =>
 export async function isVacant(directory: string): Promise<boolean> {
   // If the directory cannot be listed, the attempt to write to it reports why.
   const all = await readdir(directory).catch((): string[] => [])
-  const names = all.filter((name) => name !== LOST_AND_FOUND && name !== LOCK && name[0] !== '.')
+  const names = all.filter(isStoreEntry)
   if (names.length === 0) return true
   if (names.includes('MANIFEST')) return false
   const text = await readFileAtMost(join(directory, MARKER), SMALL_FILE_BYTES)

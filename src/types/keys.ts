@@ -94,8 +94,11 @@ export interface EncryptionOptions<P = never> {
   /**
    * Another open store, which holds the data keys. Use it for nothing else, set no schemas or retention rules on it,
    * and close it after this store. Stores that share a vault also share its subjects and erasures.
+   *
+   * A store with `postgresJournal()` may leave it out. Its vault is then the journal `NAME/vault` in the same database.
+   * Backups of that database keep erased keys until they expire, and restoring one undoes the later erasures.
    */
-  readonly vault: VaultStore
+  readonly vault?: VaultStore | undefined
   /**
    * Declares the facts that hold personal data. Every new event with one of these facts is encrypted. The store remembers
    * the declaration, and applies it to processes that do not declare a fact themselves, until {@link Store.stopEncrypting}.

@@ -11,6 +11,8 @@
  * - `BUCKET_UNUSED`: the store has a continuous backup, or was restored from one, but its writer has no bucket.
  * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale, or cannot write to it.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
+ * - `BASE_MISSING`: the journal's database does not hold the whole store yet, so the nodes' directories are still needed.
+ * - `COPY_SET_ASIDE`: a node had writes that its database has lost, as after a restore, and has set its files aside.
  * - `VAULT_FAILING`: the vault has one of these problems or is not the store's, or a process lacks its master key.
  * - `ERASURE_INCOMPLETE`: the last `erase()` of some subjects has returned reasons that do not end by themselves, or
  *   a journal or a bucket has kept erased data for longer than expected.
@@ -51,6 +53,8 @@ export type ProblemCode =
   | 'BUCKET_UNUSED'
   | 'JOURNAL_FAILING'
   | 'JOURNAL_NEEDS_BACKUP'
+  | 'BASE_MISSING'
+  | 'COPY_SET_ASIDE'
   | 'VAULT_FAILING'
   | 'ERASURE_INCOMPLETE'
   | 'CONSUMER_STOPPED'

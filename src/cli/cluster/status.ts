@@ -47,7 +47,8 @@ export async function askWriter<T>(
   store: Store,
   ask: (writer: Writer) => Promise<T>,
 ): Promise<T | undefined> {
-  const { path, integrity } = contextOf(store, 'stats')
+  const { path, integrity, isTemporary, writer: own } = contextOf(store, 'stats')
+  if (isTemporary) return ask(own)
   const directory = path as string
   // RPC connections are unreferenced, so this timer keeps the process alive.
   const alive = setInterval(() => {}, TIMEOUT_MS)

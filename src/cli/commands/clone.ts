@@ -1,8 +1,9 @@
 import { hasCode } from '../../base/errors.js'
 import { CopyError, fetchCopy } from '../../cluster/fetch-copy.js'
+import { backUp } from '../../features/transfer/backup.js'
 import { type CloneSource, cloneInto } from '../../open/clone.js'
 import { isServerUrl } from '../../rpc/address.js'
-import type { Store } from '../../store.js'
+import { contextOf, type Store } from '../../store.js'
 import { savedIndexOf } from '../cluster/status.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { isJournalUrl } from '../journals.js'
@@ -56,8 +57,9 @@ it.`,
           `${source} is not a cluster node or a backup of one: serve it with --journal first, or copy it with 'tetralog backup'`,
         )
       }
-      const backUp: CloneSource = async (folder) => void (await store.backup(folder, watch))
-      return cloneInto(directory, [backUp], options).catch(explain)
+      const copy: CloneSource = async (folder) =>
+        void (await backUp(contextOf(store, 'backup'), folder, watch))
+      return cloneInto(directory, [copy], options).catch(explain)
     }
     const fromServers = async () => {
       const { urls, ...credentials } = await serversOf(call)

@@ -51,7 +51,8 @@ bucket. TETRALOG_BUCKET alone never causes that.`,
   async run(call) {
     const { args, values, terminal, signal } = call
     const directory = args[0] as string
-    if (values.create !== true && !isServerUrl(directory) && !isStore(directory)) {
+    const isDirectory = !isServerUrl(directory) && call.database === undefined
+    if (values.create !== true && isDirectory && !isStore(directory)) {
       throw new Error(`there is no store in ${directory}; --create makes one`)
     }
     if (values.from !== undefined) {

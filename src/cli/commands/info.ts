@@ -43,7 +43,7 @@ which of the two you see.`,
           bucketReason(error) === undefined ? Promise.reject(error) : null,
         )
       const location = args[0] as string
-      const path = isServerUrl(location) ? location : resolve(location)
+      const path = isServerUrl(location) || call.database ? location : resolve(location)
       const { id, damage } = store
       const [cluster, bucket] = [await clusterOf(store), await bucketStatsOf(store)]
       const problems = await problemsOf(store)

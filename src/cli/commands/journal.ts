@@ -1,13 +1,17 @@
 import { TetralogError } from '../../base/errors.js'
+import { homeOf } from '../../base/journal-home.js'
 import { stringifyJson } from '../../base/platform.js'
 import { suggest } from '../../base/validate/suggestion.js'
+import { hashOf } from '../../cluster/items.js'
 import { JOURNAL_TIMEOUT_MS } from '../../cluster/options.js'
+import { withDefaultVault } from '../../open/default-vault.js'
 import { leaveCluster, restoreJournal } from '../../open/node.js'
 import { isServerUrl } from '../../rpc/address.js'
+import { contextOf, Store } from '../../store.js'
 import { runningNode, savedIndexOf } from '../cluster/status.js'
 import { command, DAMAGED, type Invocation, type Options, OUTPUT, UsageError } from '../command.js'
 import { check, withJournal } from '../journal-check.js'
-import { JOURNAL, journalWords, unusedNameProblem } from '../journals.js'
+import { JOURNAL, journalWords, requiredJournal, unusedNameProblem } from '../journals.js'
 import { readKeys } from '../keys.js'
 import { STORE, withReader } from '../stores.js'
 import { counted, type Terminal } from '../terminal.js'
@@ -20,6 +24,7 @@ const OPTIONS = {
   yes: { type: 'boolean', short: 'y', help: 'restore or leave, instead of only previewing it' },
   ...OUTPUT,
   ...STORE,
+  'journal-name': JOURNAL['journal-name'],
 } as const satisfies Options
 
 type JournalCall = Invocation<typeof OPTIONS>
@@ -60,7 +65,7 @@ that may contain a password, and DIR for the directory of a node that you named 
 
 'journal restore DIR' begins a new, empty journal from one copy. 'journal leave DIR' turns a copy
 into an ordinary store, which can never rejoin. Both take the directory of a stopped node or a
-backup, and only preview their effect without --yes.`,
+backup, and only preview their effect without --yes. A default vault goes along with its store.`,
   manual: ['docs/operating/cluster.md'],
   async run(call) {
     const [action = '', ...locations] = call.args
@@ -128,6 +133,33 @@ async function refuseDamaged(call: JournalCall, directory: string): Promise<void
   )
 }
 
+/** Returns the directory of the store's default vault, if it uses one. */
+const defaultVaultIn = (call: JournalCall, name: string): Promise<string | undefined> =>
+  withReader(call, (store) =>
+    withDefaultVault(contextOf(store, 'stats'), `'tetralog ${name}'`, async ({ path }) => path),
+  )
+
+async function restoreVault(
+  { values }: JournalCall,
+  directory: string,
+  dryRun: boolean,
+): Promise<void> {
+  const vault = await Store.open(directory, { readOnly: true })
+  const saved = await savedIndexOf(vault).finally(() => vault.close())
+  const journal = homeOf(await requiredJournal(values))?.vault()
+  if (journal === undefined) {
+    if (saved?.n === 1) return
+    throw new Error(
+      `only a PostgreSQL journal has a default vault, so this store's needs a journal of its own: first run 'tetralog journal restore ${shellWord(directory)}' with another name, and pass that vault as encryption.vault from then on`,
+    )
+  }
+  if (dryRun) return
+  const [first] = await journal.read(0).finally(() => journal.close())
+  // An interrupted run may have restored it already.
+  if (first === undefined || saved?.hash !== hashOf(first.item))
+    await restoreJournal(directory, journal, JOURNAL_TIMEOUT_MS)
+}
+
 function restore(call: JournalCall, directory: string): Promise<void> {
   const { values, terminal } = call
   const dryRun = values.yes !== true
@@ -143,6 +175,9 @@ function restore(call: JournalCall, directory: string): Promise<void> {
       )
     }
     await refuseDamaged(call, directory)
+    const vault = await defaultVaultIn(call, 'journal restore')
+    // The vault comes first, so that no store is left without it.
+    if (vault !== undefined) await restoreVault(call, vault, dryRun)
     if (!dryRun)
       await restoreJournal(
         directory,
@@ -168,12 +203,14 @@ async function leave(call: JournalCall, directory: string): Promise<void> {
   const dryRun = values.yes !== true
   const { events, item, running } = await statusOf(call)
   // A node whose applied index was lost to damage is still a node, which only the real run can detect.
+  const vault = await defaultVaultIn(call, 'journal leave')
+  if (vault && !dryRun) await leaveCluster(vault)
   const wasNode = dryRun
     ? item !== undefined
     : await leaveCluster(directory, await readKeys(values, directory))
   const lines = [
     `${directory} ${dryRun ? 'would be' : 'is'} an ordinary store with ${counted(events, 'event', 'events')}, permanently. It receives nothing more from the journal, and cannot join it again`,
-    'The other nodes continue without it, and do not get what is written here. They keep the entries that it has not seen for 30 days after its last report',
+    'The other nodes continue without it, and do not get what is written here. They list it, and keep the entries that it has not seen, until it is removed',
     ...(dryRun ? [confirmationHint(running)] : []),
   ]
   const plain = dryRun

@@ -31,7 +31,9 @@ later erasures do not reach it.`,
     if (remove === '') throw new UsageError('--remove is empty: pass the id of a node')
     const nodesOf = async (store: Store): Promise<readonly NodeInfo[]> => {
       const running = await runningNode(store)
-      if (running !== undefined) return running.nodes
+      // With a database for DIR, this command is a node itself.
+      const own = call.database && running?.node
+      if (running !== undefined) return running.nodes.filter(({ id }) => id !== own)
       if ((await savedIndexOf(store)) !== undefined) return reportedNodes(store)
       throw new Error(`${args[0]} is not a cluster node`)
     }

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { messageOf } from '../../base/describe.js'
 import { TetralogError } from '../../base/errors.js'
+import { homeOf } from '../../base/journal-home.js'
 import { LOG_LEVELS, Logger } from '../../base/logger.js'
 import { pid } from '../../base/platform.js'
 import { READ_BINDING } from '../../features/encryption/calls.js'
@@ -11,7 +12,7 @@ import { isLoopback, type ServeSettings, serveOptions } from '../../open/serve-o
 import { isUnfinishedClone } from '../../open/staging.js'
 import { readKeptToken, tokenFileOf } from '../../server/core/generated-token.js'
 import { contextOf, Store } from '../../store.js'
-import type { ClusterStats, Serving, StoreOptions } from '../../types/index.js'
+import type { ClusterStats, Journal, Serving, StoreOptions } from '../../types/index.js'
 import { bucketOf, UPLOADS, uploadsOf, withBucketFlags } from '../buckets.js'
 import {
   byteCount,
@@ -26,7 +27,7 @@ import {
   wholeNumber,
 } from '../command.js'
 import { withFlag } from '../flag-names.js'
-import { unusedNameProblem, withJournalAdvice } from '../journals.js'
+import { isDatabaseUrl, isJournalUrl, unusedNameProblem, withJournalAdvice } from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { SCHEMAS, schemasFlagOf } from '../schemas.js'
 import { logProcess, logStore } from '../serve-log.js'
@@ -166,13 +167,14 @@ const OPTIONS = {
 
 export const serve = command({
   summary: 'serve a store over the network, until ^C',
-  usage: 'DIR',
+  usage: '[DIR]',
   needsFiles: true,
   options: OPTIONS,
   examples: [
     'tetralog serve data --create',
     'tetralog serve /mnt/backup/data --read-only',
     'tetralog serve data --host :: --tokens tokens --tls-cert fullchain.pem --tls-key privkey.pem',
+    'tetralog serve postgres://db/events --create --journal-name shop',
     'tetralog serve data --create --journal postgres://db/events --journal-name shop --node-url http://localhost:2113',
   ],
   notes: `One port serves the console, the HTTP API, 'Store.connect()', gRPC, '/metrics' and '/health'. The
@@ -197,6 +199,9 @@ of the process list. The journal is one of these, and its client package must be
 - NATS: 'nats://user:password@one:4222,two:4222', or 'tls://'.
 - A module such as './journal.mjs', whose default export is a journal with its name and options.
 
+A store in PostgreSQL needs no directory: pass the URL as DIR, or set TETRALOG_JOURNAL and leave DIR
+out. The generated token then lasts until the server stops, so replicas need --tokens or signed tokens.
+
 A --tokens file must list the --node-token with the permission 'admin'. Without such a file, the
 token has that permission anyway.`,
   manual: [
@@ -204,7 +209,8 @@ token has that permission anyway.`,
     'docs/guides/authentication.md',
     'docs/operating/cluster.md',
   ],
-  async run(call) {
+  async run(given) {
+    const call = withDefaultDatabase(given)
     const { values, terminal, signal } = call
     const level = LOG_LEVELS.find((one) => one === (values['log-level'] ?? 'info'))
     if (level === undefined) throw new UsageError('--log-level must be debug, info, warn or error')
@@ -237,6 +243,18 @@ token has that permission anyway.`,
 
 type ServeCall = Invocation<typeof OPTIONS>
 
+/** Without DIR, the journal's database takes its place. */
+function withDefaultDatabase(call: ServeCall): ServeCall {
+  if (call.args.length > 0) return call
+  const { journal = variable('TETRALOG_JOURNAL'), ...values } = call.values
+  if (journal === undefined) throw new UsageError('DIR is missing')
+  if (isDatabaseUrl(journal))
+    return { ...call, args: [withoutPasswords(journal)], database: journal, values }
+  if (isJournalUrl(journal))
+    throw new UsageError('DIR is missing: only a store in PostgreSQL needs no directory')
+  return call
+}
+
 const WRITER_OPTIONS = [
   'create',
   ...Object.keys(SCHEMAS),
@@ -246,15 +264,20 @@ const WRITER_OPTIONS = [
   ...Object.keys(NODE),
 ]
 
-async function storeOptionsOf(
-  { args, values }: ServeCall,
-  { tls }: ServeSettings,
-): Promise<StoreOptions> {
-  const directory = args[0] as string
+const directoryIn = ({ args, database }: ServeCall): string | undefined =>
+  database === undefined ? args[0] : undefined
+
+async function storeOptionsOf(call: ServeCall, { tls }: ServeSettings): Promise<StoreOptions> {
+  const { values } = call
+  const directory = directoryIn(call)
   const { create = false, 'read-only': readOnly = false } = values
   const conflicting = readOnly && WRITER_OPTIONS.find((name) => name in values)
   if (conflicting)
     throw new UsageError(`--${conflicting} is for writing: leave it out with --read-only`)
+  if (readOnly && directory === undefined)
+    throw new UsageError(
+      "--read-only needs a directory: give the callers tokens with the permission 'read' instead",
+    )
   const keys = integrityOf(values, true)
   if (values.since !== undefined && keys === undefined) {
     throw new UsageError(
@@ -273,12 +296,13 @@ async function storeOptionsOf(
       byteCount(variable('TETRALOG_COMPRESS_AFTER'), 'TETRALOG_COMPRESS_AFTER'))
   if (values.vault !== undefined && !isStore(values.vault))
     throw new Error(`there is no vault in ${values.vault}`)
-  const node = readOnly ? {} : await nodeOptionsOf(values, tls)
+  const node = readOnly ? {} : await nodeOptionsOf(values, tls, call.database)
   const bucket = readOnly ? bucketOf(values) : uploadsOf(values)
   const mayRestore = !readOnly && Boolean(bucket)
-  const mayClone = mayRestore || (create && node.link !== undefined)
-  if (!mayClone && isUnfinishedClone(directory)) throw new Error(unfinishedClone(directory))
-  if (!create && !mayRestore && !isStore(directory)) {
+  const mayClone = mayRestore || (create && (node.link ?? (node.journal && homeOf(node.journal))))
+  if (directory !== undefined && !mayClone && isUnfinishedClone(directory))
+    throw new Error(unfinishedClone(directory))
+  if (directory !== undefined && !create && !mayRestore && !isStore(directory)) {
     const orClone = node.journal === undefined ? '' : ', or joins the other nodes'
     const advice = readOnly ? '' : `: --create makes one${orClone}`
     throw new Error(`there is no store in ${directory}${advice}`)
@@ -300,24 +324,23 @@ async function storeOptionsOf(
 
 /** A store may need hours to be cloned or restored, so the server answers probes meanwhile. */
 async function open(
-  { args, signal, terminal }: ServeCall,
+  call: ServeCall,
   storeOptions: StoreOptions,
   settings: ServeSettings,
 ): Promise<Store> {
-  const directory = args[0] as string
+  const directory = directoryIn(call)
   const isNode = storeOptions.journal !== undefined
   const mayTakeLong = isNode || Boolean(storeOptions.bucket)
   const starting =
     mayTakeLong && settings.port !== 0 ? await import('../../server/starting.js') : undefined
   const freePort = await starting?.listenWhileStarting(settings).catch(throwWithFlags)
-  const store = await Store.open(directory, {
-    ...storeOptions,
-    signal,
-    onProgress: terminal.progress,
-  })
-    .catch((error) => explain(directory, error, isNode))
-    .finally(freePort)
-  if (settings.host !== undefined && !isLoopback(settings.host))
+  const options = { ...storeOptions, signal: call.signal, onProgress: call.terminal.progress }
+  const opening =
+    directory === undefined
+      ? Store.open({ ...options, journal: options.journal as Journal })
+      : Store.open(directory, options)
+  const store = await opening.catch((error) => explain(directory, error, isNode)).finally(freePort)
+  if (directory !== undefined && settings.host !== undefined && !isLoopback(settings.host))
     reportIfEphemeral(
       contextOf(store, 'serve').session.health.conditions,
       directory,
@@ -383,17 +406,19 @@ async function serveStore(
 }
 
 async function announce(
-  { args, values, terminal }: ServeCall,
+  call: ServeCall,
   { url, token: own, signInUrl: link, signInExpiresAt }: Serving,
   cluster: ClusterStats | undefined,
 ): Promise<void> {
-  const directory = args[0] as string
+  const { args, values, terminal } = call
+  const directory = directoryIn(call)
   // Output often goes to a log, which must not get a token that outlives the server.
-  const isKept = own === (await readKeptToken(directory).catch(() => undefined))
+  const isKept =
+    directory !== undefined && own === (await readKeptToken(directory).catch(() => undefined))
   const tokenFile = isKept ? tokenFileOf(directory) : undefined
   const token = values['hide-token'] || isKept ? undefined : own
   const signInUrl = values['hide-token'] ? undefined : link
-  await terminal.result(`Serving ${directory} at ${url}`, {
+  await terminal.result(`Serving ${args[0] ?? 'the store'} at ${url}`, {
     url,
     signInUrl,
     signInExpiresAt: signInUrl && signInExpiresAt.toISOString(),
@@ -424,7 +449,7 @@ function throwWithFlags(error: unknown): never {
   throw new Error(withServeFlags(error), { cause: error })
 }
 
-function explain(directory: string, error: unknown, hasJournal: boolean): never {
+function explain(directory: string | undefined, error: unknown, hasJournal: boolean): never {
   if (isJournalMissing(error) && !hasJournal) {
     throw new Error(
       `${directory} is a node of a cluster: pass its --journal and --journal-name, add --read-only, or make it an ordinary store with 'tetralog journal leave'`,

@@ -114,7 +114,7 @@ export async function compactHere(
       }
     }
   })
-  if (purgeBucket) await context.cluster?.requestPurge()
+  if (purgeBucket) await context.cluster?.purges.request('buckets')
   await unlessAborted(purged, signal)
   const { bucketUntil, journalUntil, bucketKeepsVersions } = await unpurgedHere(context)
   return {

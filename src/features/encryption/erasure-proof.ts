@@ -174,10 +174,10 @@ async function addSetAside(
   if (isLimited) return
   await reasons.check(`the files that the ${name} has set aside`, async () => {
     for (const folder of await writer.call(READ_SET_ASIDE, undefined))
-      if (folder === 'damaged' || includesTorn)
+      if (folder !== 'torn' || includesTorn)
         reasons.add(
           'setAside',
-          `The folder ${folder}/ of the ${name} has files that recovery or a repair has set aside, and that may have the data. Delete it once you need nothing from it, and call erase() again.`,
+          `The folder ${folder}/ of the ${name} has files that were set aside, and that may have the data. Delete it once you need nothing from it, and call erase() again.`,
         )
   })
 }

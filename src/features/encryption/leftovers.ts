@@ -5,8 +5,10 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../../base/errors.js'
 import type { WriterContext } from '../../log/context.js'
+import { formerCopiesIn } from '../../log/former-copies.js'
 import type { CallDeclaration } from '../../log/writer.js'
 import { compactFiles } from '../deletion/compact-files.js'
+import type { DeletionContext } from '../deletion/context.js'
 
 /** Rewrites the state log without its replaced and removed values, unless it has none. */
 export const PURGE_VALUES: CallDeclaration<undefined, void> = {
@@ -17,24 +19,24 @@ export const PURGE_VALUES: CallDeclaration<undefined, void> = {
   writes: 'checkpoint',
 }
 
-export async function purgeValuesHere({ session, state }: WriterContext): Promise<void> {
+export async function purgeValuesHere({ session, state, cluster }: DeletionContext): Promise<void> {
   await state.settled()
   await compactFiles(session, 'state', 0)
+  await cluster?.purges.request('values')
 }
 
-const SET_ASIDE = ['damaged', 'torn'] as const
-export type SetAsideFolder = (typeof SET_ASIDE)[number]
+const SET_ASIDE = ['damaged', 'torn']
 
-/** Lists the folders in which recovery or a repair has kept files. */
-export const READ_SET_ASIDE: CallDeclaration<undefined, SetAsideFolder[]> = {
+/** Lists the folders in which recovery, a repair or the replacement of a node's copy has kept files. */
+export const READ_SET_ASIDE: CallDeclaration<undefined, string[]> = {
   name: 'readSetAside',
   action: 'erase()',
   right: 'read',
 }
 
-export async function setAsideHere({ directory }: WriterContext): Promise<SetAsideFolder[]> {
-  const found: SetAsideFolder[] = []
-  if (directory === undefined) return found
+export async function setAsideHere({ directory }: WriterContext): Promise<string[]> {
+  if (directory === undefined) return []
+  const found = await formerCopiesIn(directory)
   for (const folder of SET_ASIDE) {
     const path = join(directory, folder)
     const names = await readdir(path).catch((error: NodeJS.ErrnoException) =>

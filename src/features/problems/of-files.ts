@@ -1,8 +1,9 @@
-// Finds out whether every user of the machine can read a store, as they can read one that an earlier release made.
+// The problems that a store's directory shows: files that every user can read, and copies that a node has set aside.
 
 import { realpath, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { platform } from '../../base/platform.js'
+import { FORMER_COPY, formerCopiesIn, setAsideProblem } from '../../log/former-copies.js'
 import type { Problem } from '../../types/index.js'
 
 const [OTHERS_READ, OTHERS_ENTER] = [0o004, 0o001]
@@ -23,4 +24,10 @@ async function isExposed(directory: string): Promise<boolean> {
     if (!(await allows(path, OTHERS_ENTER))) return false
   }
   return true
+}
+
+export async function setAsideCopiesIn(directory: string | undefined): Promise<Problem[]> {
+  if (directory === undefined) return []
+  const names = await formerCopiesIn(directory, [FORMER_COPY.setAside]).catch(() => [])
+  return names.map((name) => setAsideProblem(join(directory, name)))
 }

@@ -11,7 +11,7 @@ import type { Call } from '../../log/writer.js'
 import type { Damage, Problem } from '../../types/index.js'
 import { readBinding } from '../encryption/binding-record.js'
 import { incompleteErasures } from '../encryption/incomplete-erasures.js'
-import { exposedFilesOf } from './of-files.js'
+import { exposedFilesOf, setAsideCopiesIn } from './of-files.js'
 
 export const unknown = (name: string, message: string): Problem => ({
   code: 'UNKNOWN',
@@ -43,6 +43,7 @@ export async function writerReport(
     ...damageOf(context),
     ...ofDisk,
     ...ofFiles,
+    ...(context.info.isNode ? await setAsideCopiesIn(context.directory) : []),
     ...journalProblemOf(context),
     ...ofJournal,
     ...ofBucket,

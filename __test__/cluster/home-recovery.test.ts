@@ -1,0 +1,231 @@
+// After a restore or a failover the database wins, and rows and events agree. Writes that it has lost are set aside.
+// @module-tag slow
+import { randomUUID } from 'node:crypto'
+import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Store } from '../../index.js'
+import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
+import { temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
+import { codesOf, Home, WAIT } from './homes.js'
+import { failureOf, filesWith, problemOf } from './nodes.js'
+import { appendWithRow, Database, entitiesOf, event, withPostgres } from './with-rows.js'
+
+vi.setConfig({ testTimeout: 120_000 })
+allowWarnings('COPY_SET_ASIDE', 'JOURNAL_UNSAFE', ...OUTAGE_WARNINGS)
+
+const keepMs = 300
+const hiddenIn = (folder: string) =>
+  readdirSync(folder).filter((name) => /^\.(replaced|set-aside)-/.test(name))
+
+/** Appends events with rows until it is stopped, and then returns the acknowledged ones. */
+function startWriting(...nodes: Store[]) {
+  const acknowledged: string[] = []
+  let isWriting = true
+  const writing = nodes.map(async (node) => {
+    while (isWriting) {
+      const id = randomUUID()
+      await appendWithRow(node, id).then(
+        () => acknowledged.push(id),
+        () => {},
+      )
+      await setTimeout(5)
+    }
+  })
+  const stop = async () => {
+    isWriting = false
+    await Promise.all(writing)
+    return acknowledged
+  }
+  onTestFinished(async () => void (await stop()))
+  const progress = (goal = acknowledged.length + 20) =>
+    expect.poll(() => acknowledged.length, WAIT).toBeGreaterThan(goal)
+  return { stop, progress }
+}
+
+describe.runIf(hasPostgres)('a directory', () => {
+  const postgres = withPostgres()
+  const newHome = async () => new Home(await postgres.database())
+  const loseAfter = (home: Home, n: number) =>
+    home.database.pool.query(`DELETE FROM tetralog_journal WHERE name = 'shop' AND n > ${n}`)
+
+  for (const shared of [false, true])
+    test(`that is merely behind is replaced, shared: ${shared}`, async () => {
+      const [home, folder] = [await newHome(), temporaryFolder()]
+      const away = await home.open({ folder, shared })
+      await away.append([event('a'), event('gone')])
+      await away.delete('gone')
+      await away.close()
+      const store = await home.open({ keepMs })
+      await store.append(event('b'))
+      await store.compact()
+      await home.pruned()
+      const opening = [shared, shared].map(() => shared && home.open({ folder, shared }))
+      const back = await home.open({ folder, shared, create: false })
+      await Promise.all(opening)
+      await back.append(event('c'))
+      expect(await entitiesOf(back)).toEqual(['a', 'b', 'c'])
+      expect(hiddenIn(folder)).toEqual([])
+      expect(await back.problems()).toEqual([])
+    })
+
+  for (const isPruned of [false, true])
+    test(`with writes that the database lacks is set aside, pruned since: ${isPruned}`, async () => {
+      const [home, folder] = [await newHome(), temporaryFolder()]
+      const first = await home.open({ folder })
+      await first.append(event('a'))
+      const last = await home.last()
+      await first.append(event('late', { mark: 'only-here' }))
+      await first.close()
+      await loseAfter(home, last)
+      const other = await home.open({ keepMs: isPruned ? keepMs : 3_600_000 })
+      if (isPruned) await other.append([event('b'), event('c')]).then(() => home.pruned())
+      if (isPruned) await home.pruned()
+
+      const back = await home.open({ folder })
+      expect(await entitiesOf(back)).toEqual(isPruned ? ['a', 'b', 'c'] : ['a'])
+      const [name = ''] = hiddenIn(folder)
+      for (const node of [back, other])
+        await expect
+          .poll(() => node.problems(), WAIT)
+          .toEqual([
+            { code: 'COPY_SET_ASIDE', message: expect.stringContaining(join(folder, name)) },
+          ])
+      const aside = await Store.open(join(folder, name), { readOnly: true })
+      expect(await aside.version('late').finally(() => aside.close())).toBe(0)
+      rmSync(join(folder, name), { recursive: true })
+      await expect.poll(() => codesOf(other), WAIT).toEqual([])
+    })
+
+  test('whose move was interrupted is replaced all the same', async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    const first = await home.open({ folder })
+    await first.append(event('a', { mark: 'in-both' }))
+    await first.close()
+    mkdirSync(join(folder, '.moving'))
+    writeFileSync(join(folder, '.moving/.extent'), '')
+    renameSync(join(folder, 'segments'), join(folder, '.moving/segments'))
+    expect(await entitiesOf(await home.open({ folder, create: false }))).toEqual(['a'])
+    expect(filesWith(join(folder, hiddenIn(folder)[0] as string), 'in-both')).toHaveLength(1)
+  })
+
+  test('is never replaced by a database that is empty, foreign or damaged', async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    const first = await home.open({ folder })
+    await first.append(event('a'))
+    await first.close()
+    const { pool } = home.database
+    const spoilers = [
+      async () => {
+        const other = await home.open()
+        await other.append(event('b'))
+        await other.close()
+        const n = (await home.last()) - 1
+        await pool.query(`UPDATE tetralog_journal SET item = substring(item FOR 40) WHERE n = ${n}`)
+      },
+      () => pool.query('DELETE FROM tetralog_journal'),
+      async () => (await home.open()).close(),
+    ]
+    for (const spoil of spoilers) {
+      await spoil()
+      const node = await home.open({ folder })
+      expect(await failureOf(node.append(event('c')))).toMatchObject({ code: 'ERR_JOURNAL' })
+      await node.close()
+      expect(hiddenIn(folder)).toEqual([])
+      const files = await Store.open(folder, { readOnly: true })
+      expect(await files.version('a').finally(() => files.close())).toBe(0)
+    }
+  })
+})
+
+describe.runIf(hasPostgres)('replicas without directories', () => {
+  async function homeOn(options: Parameters<typeof startPostgres>[0]) {
+    const server = await startPostgres(options)
+    onTestFinished(server.stop)
+    const at = (port = 0) => server.connectionString.replace(/@.*\//, `@127.0.0.1:${port}/`)
+    const home = new Home(await Database.at(at(server.primary.port)))
+    const url = server.connectionString
+    const nodes = [await home.open({ keepMs, url }), await home.open({ keepMs, url })]
+    return {
+      server,
+      home,
+      nodes,
+      onStandby: () => new Home(new Database(at(server.standby?.port))),
+    }
+  }
+
+  /** A node that is ahead stops, and its files stay. Its successor agrees with the rows, and lists those files. */
+  async function expectDatabaseWins(home: Home, ahead: Store, lost: string): Promise<void> {
+    await expect
+      .poll(async () => (await problemOf(ahead))?.reason, WAIT)
+      .toMatch(/shortened|changed/)
+    expect(await failureOf(ahead.append(event('refused')))).toMatchObject({
+      code: 'ERR_JOURNAL',
+      message: expect.stringContaining('restarted'),
+    })
+    await ahead.close()
+    const next = await home.open()
+    await appendWithRow(next, 'after')
+    const agreed = await home.database.agreed(next)
+    expect(agreed).toContain('kept')
+    expect(agreed).not.toContain(lost)
+    expect(filesWith(home.temporary, lost)).not.toEqual([])
+    await expect.poll(() => codesOf(next), WAIT).toEqual(['COPY_SET_ASIDE'])
+  }
+
+  test('continue from a restore to a point in time', async () => {
+    const { server, home, nodes } = await homeOn({})
+    const [one, two] = nodes as [Store, Store]
+    await appendWithRow(one, 'kept')
+    const writing = startWriting(one, two)
+    const restore = await server.backUp()
+    await home.pruned()
+    await server.query("SELECT pg_create_restore_point('before')")
+    await writing.progress()
+    await writing.stop()
+    await two.close()
+    await appendWithRow(one, 'lost-in-the-restore')
+    await restore('before')
+    await expectDatabaseWins(home, one, 'lost-in-the-restore')
+  })
+
+  test('lose no acknowledged write in a failover to a synchronous standby', async () => {
+    const { server, home, nodes, onStandby } = await homeOn({ standby: true })
+    const writing = startWriting(...nodes)
+    await home.pruned()
+    await writing.progress()
+    await server.primary.kill()
+    await server.promote()
+    const acknowledged = await writing.stop()
+    const promoted = onStandby()
+    for (const node of nodes) await node.close()
+    const next = await promoted.open()
+    await appendWithRow(next, 'after')
+    expect(await promoted.database.agreed(next)).toEqual(expect.arrayContaining(acknowledged))
+    await expect.poll(() => codesOf(next), WAIT).toEqual([])
+  })
+
+  test('continue from an asynchronous standby that has missed writes', async () => {
+    const { server, home, nodes, onStandby } = await homeOn({ standby: true })
+    const [one, two] = nodes as [Store, Store]
+    await appendWithRow(one, 'kept')
+    await home.pruned()
+    await two.close()
+    await makeAsynchronous(server)
+    await server.standby?.kill()
+    await appendWithRow(one, 'lost-in-the-failover')
+    await server.primary.kill()
+    await server.standby?.start()
+    await server.promote()
+    const promoted = Object.assign(onStandby(), { temporary: home.temporary })
+    vi.stubEnv('TMPDIR', home.temporary)
+    await expectDatabaseWins(promoted, one, 'lost-in-the-failover')
+  })
+})
+
+async function makeAsynchronous(server: Postgres): Promise<void> {
+  await server.query("ALTER SYSTEM SET synchronous_standby_names = ''")
+  await server.query('SELECT pg_reload_conf()')
+}

@@ -1,0 +1,110 @@
+// Store.open(). This folder is the only place that assembles a store. Features are written against a `StoreContext`,
+// and do not know where the writer runs. The modules here build that context for each mode: embedded.ts when this
+// thread is the writer, shared/ when several processes share a directory, connected.ts for a server, and node.ts for a
+// cluster node. handlers.ts binds the writer's calls to the features that implement them.
+//
+// This module supplies the directory and the vault if the program has left them out, and path.ts opens the files.
+
+import { isRecord } from '../base/describe.js'
+import { invalidArgument } from '../base/errors.js'
+import { homeOf } from '../base/journal-home.js'
+import { directoryOf } from '../base/validate/directory.js'
+import { journalError, missingStore } from '../cluster/errors.js'
+import { CLUSTER_STATS } from '../log/calls.js'
+import { closeStore } from '../log/close.js'
+import type { StoreContext } from '../log/context.js'
+import type { NodeSettings } from '../log/node-settings.js'
+import type { StoreOptions } from '../types/index.js'
+import { admitted } from './admitting.js'
+import { noteVault, openDefaultVault } from './default-vault.js'
+import { type ContextOf, openEncrypting } from './encryption.js'
+import { withHome } from './from-base.js'
+import { type OpenOptions, storeOptions } from './options.js'
+import { openPath } from './path.js'
+import { openWithKeys } from './protect.js'
+import { makeTemporaryDirectory } from './temporary.js'
+
+type Options = StoreOptions<unknown> | undefined
+
+/** Takes the arguments of `Store.open()`. */
+export async function openStore(
+  first: unknown,
+  second: Options,
+  contextOf: ContextOf,
+): Promise<StoreContext> {
+  if (!isRecord(first) || !('journal' in first) || second !== undefined) {
+    const directory = directoryOf(first)
+    return admitted(openIn(directory, storeOptions(second), contextOf), second)
+  }
+  const given = first as Options
+  return admitted(openWithoutDirectory(storeOptions(given), contextOf), given)
+}
+
+export async function openWithoutDirectory(
+  options: OpenOptions,
+  contextOf: ContextOf,
+): Promise<StoreContext> {
+  const { node, bucket, create } = options
+  if (node === undefined || homeOf(node.journal) === undefined)
+    throw invalidArgument(
+      'path',
+      "can be left out only with postgresJournal(), whose database holds the whole store: write Store.open('./data', { journal })",
+    )
+  if (bucket !== undefined)
+    throw invalidArgument(
+      'options.bucket',
+      'needs a directory. Without one, the database holds the whole store: back up the database instead',
+    )
+  if (!create)
+    await withHome(options, async ({ journal }) => {
+      if ((await journal.last()) === 0) throw missingStore(journal)
+    })
+  const temporary: NodeSettings = { ...node, isTemporary: true }
+  const directory = await makeTemporaryDirectory()
+  try {
+    const own = { ...options, create: true, node: temporary }
+    const store = await openIn(directory.path, own, contextOf)
+    store.isTemporary = true
+    store.shutdown.afterwards.push(directory.remove)
+    await refuseStoppedNode(store)
+    await directory.listKeptCopies(store)
+    return store
+  } catch (error) {
+    await directory.remove()
+    await Promise.try(() => node.journal.close()).catch(() => {})
+    throw error
+  }
+}
+
+/** An existing directory opens for reading even if it cannot follow its journal. A new copy has nothing of its own to offer. */
+async function refuseStoppedNode(store: StoreContext): Promise<void> {
+  const { problem } = (await store.writer.call(CLUSTER_STATS, undefined)) ?? {}
+  if (problem === undefined || problem.reason === 'away' || problem.reason === 'local') return
+  await closeStore(store).catch(() => {})
+  throw journalError(problem.reason, problem.message)
+}
+
+async function openIn(
+  directory: string,
+  options: OpenOptions,
+  contextOf: ContextOf,
+): Promise<StoreContext> {
+  const vault = await openDefaultVault(directory, options)
+  let store: StoreContext | undefined
+  try {
+    store = await openEncrypting(
+      directory,
+      vault ? { ...options, encryption: { ...(options.encryption as object), vault } } : options,
+      (value) => (value === vault ? vault : contextOf(value)),
+      (checked) => openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
+    )
+    if (options.node && options.encryption) await noteVault(store, vault !== undefined)
+  } catch (error) {
+    for (const opened of [store, vault]) if (opened) await closeStore(opened).catch(() => {})
+    throw error
+  }
+  if (vault === undefined) return store
+  store.defaultVault = vault
+  store.shutdown.afterwards.push(() => closeStore(vault))
+  return store
+}

@@ -1,0 +1,182 @@
+// Replaces a node's copy of the store if the journal does not continue it. The database wins, but only if it has this same
+// journal, and is complete. The former copy is deleted only if the new one has all that it had.
+
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
+import { fromNative, fromSystem, hasCode } from '../base/errors.js'
+import { syncFolder } from '../base/folders.js'
+import { dateNow, now, stringifyJson, wait } from '../base/platform.js'
+import { readBase } from '../cluster/base.js'
+import { isBehind } from '../cluster/errors.js'
+import { Members } from '../cluster/members.js'
+import { NODE_FILE } from '../cluster/node-id.js'
+import { savedIndexIn } from '../cluster/saved-index.js'
+import { isIntactAfter, startingPointOf } from '../cluster/starting-point.js'
+import { CLUSTER_STATS } from '../log/calls.js'
+import { closeStore } from '../log/close.js'
+import type { StoreContext } from '../log/context.js'
+import { FORMER_COPY, formerCopiesIn } from '../log/former-copies.js'
+import { readHead } from '../log/read/single-events.js'
+import { lockDirectory } from '../native/binding.js'
+import { withHome } from './from-base.js'
+import type { OpenOptions } from './options.js'
+import { isStoreEntry, isVacant } from './staging.js'
+
+/** The files are moved here first. An opening that finds this folder finishes the move. */
+const MOVING = '.moving'
+/** The file in a former copy that says where its log ends. A copy that was ahead of its journal has an empty one. */
+const EXTENT = '.extent'
+/** Other processes that share the directory need a moment to find the same problem, and to close. */
+const LOCK_WAIT = { totalMs: 3000, pauseMs: 50 } as const
+
+/** A node is not listed until it has caught up, so the journal may be pruned past its new copy too. It then starts again. */
+const ATTEMPTS = 5
+
+/** `open` must fill an empty directory, if it may create one. */
+export async function openOrReplace(
+  path: string,
+  options: OpenOptions,
+  open: (create: boolean) => Promise<StoreContext>,
+): Promise<StoreContext> {
+  for (let attempt = 1; ; attempt++) {
+    await whileLocked(
+      path,
+      () => finishMoving(path),
+      async () => !existsSync(join(path, MOVING)),
+    )
+    const uncompared = await formerCopiesIn(path, [FORMER_COPY.uncompared]).catch(() => [])
+    const node = await textOf(join(path, NODE_FILE))
+    // Another process of a shared directory may replace the copy at any moment.
+    const isReplaced = async (): Promise<boolean> =>
+      existsSync(join(path, MOVING)) ||
+      (node !== undefined && node !== (await textOf(join(path, NODE_FILE))))
+    const mayRetry = attempt < ATTEMPTS
+    let context: StoreContext | undefined
+    try {
+      context = await open(options.create || uncompared.length > 0)
+      const extent = mayRetry ? await extentIfReplaceable(context, options) : undefined
+      if (extent === undefined && !(await isReplaced())) {
+        await settleFormerCopies(path, context)
+        return context
+      }
+      await closeStore(context)
+      const move = async () => (await isReplaced()) || moveAway(path, extent as string)
+      if (!(await whileLocked(path, move, isReplaced))) attempt = ATTEMPTS
+    } catch (error) {
+      if (context?.session.closed === false) await closeStore(context).catch(() => {})
+      // A node with a link has already tried its peers for long enough.
+      const isOvertaken = isBehind(error) && !options.node?.link && (await isVacant(path))
+      if (!mayRetry || !(isOvertaken || (await isReplaced()))) throw fromSystem(path, error)
+    }
+  }
+}
+
+const textOf = (file: string): Promise<string | undefined> =>
+  readFileAtMost(file, SMALL_FILE_BYTES).then(String, () => undefined)
+
+/** Identifies the first events and deletions of a log. */
+async function extentOf({ session }: StoreContext, head: number, epoch: number): Promise<string> {
+  const [checkpoint, deletions] = [await session.checkpointAt(head), session.addon.epochHash(epoch)]
+  return `${head} ${epoch} ${stringifyJson([checkpoint, deletions])}`
+}
+
+/** Returns undefined unless the copy has to be replaced, and may be. */
+async function extentIfReplaceable(
+  context: StoreContext,
+  options: OpenOptions,
+): Promise<string | undefined> {
+  const { session, state, writer } = context
+  const cluster = await writer.call(CLUSTER_STATS, undefined)
+  const reason = cluster?.problem?.reason
+  if (reason !== 'behind' && reason !== 'shortened' && reason !== 'changed') return undefined
+  const usesBase = options.bucket === undefined && !session.hasCold
+  const members = new Members(state, cluster?.node as string, undefined, { usesBase })
+  await members.load()
+  if (!members.allUseBase) return undefined
+  const own = await savedIndexIn(state)
+  const mayReplace = await withHome(options, async (keyed, home) => {
+    const start = await startingPointOf(keyed, home, (await readBase(keyed.journal, home)).base)
+    return (
+      start !== undefined && start.entry.journal === own?.journal && isIntactAfter(keyed, start)
+    )
+  })
+  if (!mayReplace) return undefined
+  if (reason !== 'behind') return ''
+  return extentOf(context, await readHead(session), session.addon.deletionEpoch)
+}
+
+/** Returns false if a running process keeps the lock. Its node has stopped, and says so. */
+async function whileLocked(
+  path: string,
+  work: () => Promise<unknown>,
+  isDone: () => Promise<boolean>,
+): Promise<boolean> {
+  for (const until = now() + LOCK_WAIT.totalMs; now() < until; await wait(LOCK_WAIT.pauseMs)) {
+    if (await isDone()) return true
+    const lock = await lockDirectory(path).catch((thrown: unknown) => {
+      const error = fromNative(thrown)
+      if (!hasCode(error, 'ERR_LOCKED')) throw error
+    })
+    if (lock === undefined) continue
+    await work()
+      .catch((error: unknown) => Promise.reject(fromSystem(path, error)))
+      .finally(() => lock.release())
+    return true
+  }
+  return false
+}
+
+async function moveAway(path: string, extent: string): Promise<void> {
+  await mkdir(join(path, MOVING), 0o700)
+  await writeFile(join(path, MOVING, EXTENT), extent, { flush: true })
+  await syncFolder(path)
+  await finishMoving(path)
+}
+
+/** The manifest goes last, so that the directory never counts as empty while it has a part of the copy. */
+async function finishMoving(path: string): Promise<void> {
+  const folder = join(path, MOVING)
+  if (!existsSync(folder)) return
+  if (!existsSync(join(folder, 'MANIFEST'))) {
+    const names = (await readdir(path)).filter(isStoreEntry)
+    for (const name of names.sort((a, b) => Number(a === 'MANIFEST') - Number(b === 'MANIFEST')))
+      await rename(join(path, name), join(folder, name))
+    await syncFolder(folder)
+  }
+  const time = new Date(dateNow()).toISOString().replaceAll(/[-:.]/g, '')
+  await rename(folder, join(path, FORMER_COPY.uncompared + time))
+  await syncFolder(path)
+}
+
+/** Deletes each former copy that was merely behind, and sets the others aside. A copy may be behind and have lost writes too. */
+async function settleFormerCopies(path: string, context: StoreContext): Promise<void> {
+  const names = await formerCopiesIn(path, [FORMER_COPY.uncompared])
+  if (names.length === 0) return
+  const isCurrent = await context.session.catchUp?.().then(
+    () => true,
+    () => false,
+  )
+  for (const name of isCurrent ? names : []) {
+    const folder = join(path, name)
+    const extent = (await textOf(join(folder, EXTENT))) ?? ''
+    const [head = Number.NaN, epoch = Number.NaN] = extent.split(' ', 2).map(Number)
+    const isContained =
+      epoch >= 0 &&
+      head <= (await readHead(context.session)) &&
+      extent === (await extentOf(context, head, epoch))
+    const aside = join(path, name.replace(FORMER_COPY.uncompared, FORMER_COPY.setAside))
+    if (isContained) await removeCopy(folder)
+    // Another process of a shared directory may have been first.
+    else await rename(folder, aside).catch((error) => existsSync(aside) || Promise.reject(error))
+  }
+}
+
+/** The extent goes last, or an interrupted removal would leave a copy that is set aside. */
+async function removeCopy(folder: string): Promise<void> {
+  const names = await readdir(folder).catch((): string[] => [])
+  for (const name of names.filter((one) => one !== EXTENT))
+    await rm(join(folder, name), { recursive: true, force: true })
+  await rm(folder, { recursive: true, force: true })
+}
