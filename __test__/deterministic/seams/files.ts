@@ -12,6 +12,7 @@ const inStep =
 
 export const chmod = inStep('chmod', fs.chmodSync)
 export const chown = inStep('chown', fs.chownSync)
+export const lstat = inStep('lstat', fs.lstatSync)
 export const mkdir = inStep('mkdir', fs.mkdirSync)
 export const mkdtemp = inStep('mkdtemp', fs.mkdtempSync)
 export const opendir = inStep('opendir', fs.opendirSync)
