@@ -255,7 +255,6 @@ describe.runIf(hasPostgres)('a transaction (needs PostgreSQL)', { tags: 'slow' }
       schemas: { noted: z.object({ name: z.string() }) },
       encryption: {
         keys: generateKey(),
-        vault: await memoryStore(),
         personal: { noted: { subject: 'entity' } } as never,
       },
     })
@@ -347,7 +346,7 @@ describe.runIf(hasPostgres)('a transaction (needs PostgreSQL)', { tags: 'slow' }
     const program = blocks('guides/transactions.md', 'js')
     const { stdout } = await promisify(execFile)(
       process.execPath,
-      ['--input-type=module', '-e', program.replace("'./data'", JSON.stringify(temporaryFolder()))],
+      ['--input-type=module', '-e', program],
       { env: { ...process.env, NO_COLOR: '1', DATABASE_URL: (await postgres.database()).url } },
     )
     expect(stdout.trim()).toBe(/console.log.* \/\/ (.*)/.exec(program)?.[1])
