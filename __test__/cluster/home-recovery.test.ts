@@ -1,11 +1,11 @@
 // After a restore or a failover the database wins, and rows and events agree. Writes that it has lost are set aside.
 // @module-tag slow
 import { randomUUID } from 'node:crypto'
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type Journal, Store } from '../../index.js'
 import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -98,6 +98,23 @@ describe.runIf(hasPostgres)('a directory', () => {
       rmSync(join(folder, name), { recursive: true })
       await expect.poll(() => codesOf(other), WAIT).toEqual([])
     })
+
+  test('of a node that was killed before it had applied anything is replaced', async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    await (await home.open()).close()
+    // The store is created after the first read of entry 1, and its applied index is saved after the second.
+    const journal = home.journal()
+    const read: Journal['read'] = (...args) =>
+      existsSync(join(folder, 'MANIFEST'))
+        ? Promise.reject(new Error('lost'))
+        : journal.read(...args)
+    await failureOf(Store.open(folder, { journal: { ...journal, read }, journalTimeoutMs: 1 }))
+    expect(existsSync(join(folder, 'MANIFEST'))).toBe(true)
+    await (await home.open({ keepMs })).append(event('a'))
+    await home.pruned()
+    expect(await entitiesOf(await home.open({ folder }))).toEqual(['a'])
+    expect(hiddenIn(folder)).toEqual([])
+  })
 
   test('whose move was interrupted is replaced all the same', async () => {
     const [home, folder] = [await newHome(), temporaryFolder()]

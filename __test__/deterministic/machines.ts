@@ -9,7 +9,7 @@ import { commitLoneAppends } from '../../src/log/append/lone-appends.js'
 import { Share } from '../../src/rpc/share.js'
 import { RpcService } from '../../src/server/rpc-service.js'
 import { withRenames } from '../helpers/renames.js'
-import { SimulatedJournal } from './journal.js'
+import { type HomeSettings, SimulatedJournal } from './journal.js'
 import { between, chance, pick } from './random.js'
 import { hooks, type Process, sim } from './scheduler.js'
 import { listeners } from './seams/network.js'
@@ -28,6 +28,8 @@ export interface Deployment {
   readonly mode: Mode
   readonly journals: { readonly store: SimulatedJournal; readonly vault: SimulatedJournal }
   readonly hasHints: boolean
+  /** Set if the journals' database holds the whole store. */
+  readonly home: HomeSettings | undefined
   /** If this is set, each store has a vault, which runs in the same mode. */
   readonly personal: Personal | undefined
   /** Replaces `personal` at each opening. If it returns undefined, the process has no keys. */
@@ -78,11 +80,11 @@ export class Machine {
   }
 
   async #open(what: 'store' | 'vault', more: object): Promise<Store> {
-    const { mode, journals, hasHints } = this.#deployment
+    const { mode, journals, hasHints, home } = this.#deployment
     if (this.isClient) return Store.connect(`http://${what}.server.invalid`, more)
     const host = `${what}.${this.name}.invalid`
     const link = this.#serves ? { url: `http://${host}` } : undefined
-    const node = mode === 'nodes' && { journal: journals[what].connect(hasHints), link }
+    const node = mode === 'nodes' && { journal: journals[what].connect(hasHints, home), link }
     const store = await Store.open(this.#pathOf(what), { durability: 'none', ...node, ...more })
     if (this.#serves) sim.current.local(opened).servers.set(host, serve(store, host))
     return store
@@ -93,6 +95,11 @@ export class Machine {
     for (const host of servers.keys()) listeners.delete(host)
     await Promise.all([...servers.values()].map((server) => server.close()))
     await store?.close().finally(() => vault?.close())
+  }
+
+  /** Call this only while the machine is down. */
+  loseDisk(): void {
+    rmSync(this.#pathOf(''), { recursive: true, force: true })
   }
 
   #pathOf(what: string): string {
@@ -132,10 +139,20 @@ function serve(store: Store, host: string): RpcService {
   return service
 }
 
+/** A node that loses its lock counts as away, and after `keepMs` of that it would have to be restarted. */
+const HOMES: readonly (HomeSettings | undefined)[] = [
+  undefined,
+  undefined,
+  { keepMs: 1500, locks: 'reliable' },
+  { keepMs: 4000, locks: 'none' },
+  { keepMs: 3_600_000, locks: 'unreliable' },
+]
+
 export function deploymentOf(mode: Mode, personal: Personal | undefined): Deployment {
   const journals = { store: new SimulatedJournal(), vault: new SimulatedJournal() }
   const skewMs = mode === 'embedded' ? 0 : pick([0, 0, 2000])
-  return { mode, journals, hasHints: chance(0.7), personal, skewMs }
+  const home = mode === 'nodes' ? pick(HOMES) : undefined
+  return { mode, journals, home, hasHints: chance(0.7), personal, skewMs }
 }
 
 export function machinesOf(deployment: Deployment): Machine[] {

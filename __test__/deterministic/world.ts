@@ -1,5 +1,6 @@
 // Runs a workload's program on all machines, disturbs them, and judges the errors of its calls.
 import type { Personal, Store } from '../../index.js'
+import { TIMEOUTS } from '../../src/base/timeouts.js'
 import { type Deployment, deploymentOf, type Machine, type Mode, machinesOf } from './machines.js'
 import { chance, pick, spread } from './random.js'
 import { fail, hurry, inside, note, Process, remark, schedule, sim, sleep } from './scheduler.js'
@@ -10,7 +11,9 @@ const FAULTS = {
   connected: ['kill', 'restart', 'freeze', 'cut', 'isolate', 'full'],
   nodes: ['kill', 'restart', 'freeze', 'cut', 'isolate', 'outage', 'full'],
 } as const
-type Fault = (typeof FAULTS)[Mode][number]
+/** The faults of nodes whose database holds the whole store, and forgets a dead node within the run. */
+const FAULTS_AT_HOME = ['stay down', 'lose a disk', 'lose all disks', 'kill in a transfer'] as const
+type Fault = (typeof FAULTS)[Mode][number] | (typeof FAULTS_AT_HOME)[number]
 
 /** The errors that a caller must expect while other processes or the network fail. */
 const OUTAGES = new Set(['ERR_UNREACHABLE', 'ERR_JOURNAL', 'ERR_CONSUMER_RUNNING'])
@@ -54,7 +57,8 @@ export class World {
     this.deployment = deploymentOf(mode, personal)
     this.machines = machinesOf(this.deployment)
     this.programs = this.machines.filter(({ hasProgram }) => hasProgram)
-    this.#kinds = FAULTS[mode].filter(() => chance(0.4))
+    const atHome = (this.deployment.home?.keepMs ?? Infinity) < PROBLEMS_MS ? FAULTS_AT_HOME : []
+    this.#kinds = [...FAULTS[mode], ...atHome].filter(() => chance(0.4))
   }
 
   /** Runs the program for a while, with faults. Resolves once those have ended, and all machines are up again. */
@@ -93,6 +97,14 @@ export class World {
   #disturb(kind: Fault, machine: Machine, program: Program): void {
     const { process, store, name } = machine
     if (!process.isAlive) return
+    if (kind === 'kill in a transfer') {
+      this.#killInTransfer(program)
+      return
+    }
+    if (kind === 'lose all disks') {
+      for (const each of this.machines) this.#disturb('lose a disk', each, program)
+      return
+    }
     const ms = this.#durationOf(kind)
     const until = sim.now + ms
     note(`${kind} ${name} for ${Math.round(ms)} ms`)
@@ -102,9 +114,15 @@ export class World {
       if (!process.isAlive) return
       machine.store = undefined
       process.kill()
-      schedule(sim.world, ms, 'start again', () => this.#start(machine, program))
+      schedule(sim.world, ms, 'start again', () => {
+        if (kind === 'lose a disk') machine.loseDisk()
+        this.#start(machine, program)
+      })
     }
-    if (kind === 'kill') startAgain()
+    if (kind === 'kill' || kind === 'stay down' || kind === 'lose a disk') startAgain()
+    // Without locks, the node that had the lost or replaced files stays listed until it counts as away.
+    if ((kind === 'stay down' || kind === 'lose a disk') && this.deployment.home?.locks === 'none')
+      this.#faultsEndAt = Math.max(this.#faultsEndAt, sim.now + TIMEOUTS.nodeAway)
     if (kind === 'freeze') process.frozenUntil = Math.max(process.frozenUntil, until)
     if (kind === 'full') process.fullUntil = Math.max(process.fullUntil, until)
     if (kind === 'isolate') process.isolatedUntil = Math.max(process.isolatedUntil, until)
@@ -122,6 +140,17 @@ export class World {
         return this.attempt('close', () => machine.close())
       }
       void inside(process, close).then(startAgain)
+    }
+  }
+
+  /** Kills the next node that sends or fetches a piece of the base. */
+  #killInTransfer(program: Program): void {
+    const journal = this.deployment.journals.store
+    journal.onPiece = (sender) => {
+      const machine = this.machines.find(({ process }) => process === sender)
+      if (!machine || !this.isBusy || chance(0.5)) return
+      journal.onPiece = undefined
+      this.#disturb(pick(['kill', 'lose a disk']), machine, program)
     }
   }
 
@@ -176,7 +205,7 @@ export class World {
   }
 
   #durationOf(kind: Fault): number {
-    if (kind === 'kill' || kind === 'restart') return spread(1, 1000)
+    if (kind === 'kill' || kind === 'restart' || kind === 'lose a disk') return spread(1, 1000)
     if (kind === 'full') return spread(10, 600)
     return this.mode === 'embedded' ? spread(50, 1500) : spread(500, 14_000)
   }

@@ -355,4 +355,22 @@ export const races = [
     mode: 'embedded',
     edits: [['features/consumers/handler/running-handlers.ts', 'this.#tick++', '']],
   },
+  {
+    name: 'journal-is-pruned-past-the-base',
+    workload: 'commands',
+    mode: 'nodes',
+    edits: [
+      [
+        'cluster/home.ts',
+        'this.#home.prune(stored.list, below)',
+        'this.#home.prune(stored.list, below + 500)',
+      ],
+    ],
+  },
+  {
+    name: 'outdated-directory-is-kept',
+    workload: 'commands',
+    mode: 'nodes',
+    edits: [['open/replacing.ts', 'if (!mayReplace) return', 'if (mayReplace) return']],
+  },
 ]

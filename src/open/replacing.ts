@@ -21,6 +21,7 @@ import { FORMER_COPY, formerCopiesIn } from '../log/former-copies.js'
 import { readHead } from '../log/read/single-events.js'
 import { lockDirectory } from '../native/binding.js'
 import { withHome } from './from-base.js'
+import { isBlankNode } from './node.js'
 import type { OpenOptions } from './options.js'
 import { isStoreEntry, isVacant } from './staging.js'
 
@@ -28,6 +29,8 @@ import { isStoreEntry, isVacant } from './staging.js'
 const MOVING = '.moving'
 /** The file in a former copy that says where its log ends. A copy that was ahead of its journal has an empty one. */
 const EXTENT = '.extent'
+/** The extent of a copy that has nothing. */
+const BLANK = 'blank'
 /** Other processes that share the directory need a moment to find the same problem, and to close. */
 const LOCK_WAIT = { totalMs: 3000, pauseMs: 50 } as const
 
@@ -52,6 +55,8 @@ export async function openOrReplace(
     const isReplaced = async (): Promise<boolean> =>
       existsSync(join(path, MOVING)) ||
       (node !== undefined && node !== (await textOf(join(path, NODE_FILE))))
+    const replace = (extent: string): Promise<boolean> =>
+      whileLocked(path, async () => (await isReplaced()) || moveAway(path, extent), isReplaced)
     const mayRetry = attempt < ATTEMPTS
     let context: StoreContext | undefined
     try {
@@ -62,13 +67,14 @@ export async function openOrReplace(
         return context
       }
       await closeStore(context)
-      const move = async () => (await isReplaced()) || moveAway(path, extent as string)
-      if (!(await whileLocked(path, move, isReplaced))) attempt = ATTEMPTS
+      if (!(await replace(extent as string))) attempt = ATTEMPTS
     } catch (error) {
       if (context?.session.closed === false) await closeStore(context).catch(() => {})
+      if (!mayRetry) throw fromSystem(path, error)
+      if (isBehind(error) && (await isBlankNode(path, options.integrity))) await replace(BLANK)
       // A node with a link has already tried its peers for long enough.
       const isOvertaken = isBehind(error) && !options.node?.link && (await isVacant(path))
-      if (!mayRetry || !(isOvertaken || (await isReplaced()))) throw fromSystem(path, error)
+      if (!isOvertaken && !(await isReplaced())) throw fromSystem(path, error)
     }
   }
 }
@@ -167,7 +173,7 @@ async function settleFormerCopies(path: string, context: StoreContext): Promise<
       head <= (await readHead(context.session)) &&
       extent === (await extentOf(context, head, epoch))
     const aside = join(path, name.replace(FORMER_COPY.uncompared, FORMER_COPY.setAside))
-    if (isContained) await removeCopy(folder)
+    if (isContained || extent === BLANK) await removeCopy(folder)
     // Another process of a shared directory may have been first.
     else await rename(folder, aside).catch((error) => existsSync(aside) || Promise.reject(error))
   }
