@@ -224,6 +224,19 @@ describe('among nodes', { tags: 'slow' }, () => {
     expect(await listed(b.store)).toEqual([])
   })
 
+  test('an incomplete erasure is listed once on each node', async () => {
+    shrinkTimeouts({ problemCheck: 20 })
+    const { a, b } = await twoNodes({
+      encryption: { keys: generateKey(), vault: await memoryVault() },
+    })
+    await a.store.erase('typo')
+    await vi.waitUntil(() => conditionsOf(a.store).list().length > 0, LONG)
+    await clusterOf(a.store).report()
+    await clusterOf(a.store).report()
+    await b.store.sync()
+    for (const { store } of [a, b]) expect(await listed(store)).toEqual(['ERASURE_INCOMPLETE'])
+  })
+
   test('a roll call finds a silent node long before its next report is due', async () => {
     allowWarnings(...OUTAGE_WARNINGS)
     shrinkTimeouts({ report: 600_000, nodeAway: 600_000, nodeQuiet: 1, rollCall: 1000 })

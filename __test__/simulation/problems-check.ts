@@ -7,9 +7,13 @@ import { type Run, SETTLING, type Slot } from './run.js'
 const OF_FAULTS =
   /^(BUCKET|JOURNAL|VAULT|WRITER)_(FAILING|UNREACHABLE)$|^(DAMAGED|PROJECTION_STOPPED)$/
 
-/** A node whose disk was replaced stays listed as silent, so only the clients count among the unknown parts. */
-const ofFaults = (list: Problem[]): string[] =>
-  list.flatMap(({ code, name }) => (OF_FAULTS.test(code) || name === 'clients' ? code : []))
+/** The nodes' clocks stay wrong to the end, which their vault reports, and so do the tenants that use it. */
+function isOfFault({ code, name, message }: Problem): boolean {
+  if (name === 'clients') return message.includes('PROJECTION_STOPPED')
+  return OF_FAULTS.test(code) && !(code === 'VAULT_FAILING' && message.includes('clock'))
+}
+
+const ofFaults = (list: Problem[]): string[] => list.filter(isOfFault).map(({ code }) => code)
 
 async function expectEverywhere(run: Run, codes: readonly string[]): Promise<void> {
   await vi.waitFor(async () => {

@@ -20,6 +20,10 @@ const NOT_REPORTED: readonly ProblemCode[] = [
   'UNKNOWN',
 ]
 
+/** An erasure's entry has a name only if it is about one node's bucket. */
+const isFoundByAll = ({ code, name }: Problem): boolean =>
+  NOT_REPORTED.includes(code) || (code === 'ERASURE_INCOMPLETE' && name === undefined)
+
 type View = Pick<Replica, 'currentAt' | 'appliedIndex'>
 
 export class NodeConditions {
@@ -37,7 +41,7 @@ export class NodeConditions {
   #own(): Condition[] | undefined {
     const own = this.#conditions
       .list()
-      .filter(({ code, scope }) => scope !== 'store' || !NOT_REPORTED.includes(code))
+      .filter((one) => one.scope !== 'store' || !isFoundByAll(one))
       .slice(0, MAX_CONDITIONS)
     return own.length > 0 ? own : undefined
   }

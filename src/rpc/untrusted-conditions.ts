@@ -9,7 +9,9 @@ import type { ProblemCode } from '../types/index.js'
 const UPDATE_MS = 500
 /** How many addresses the entry names. */
 const NAMED = 5
-/** The codes that the entry may name. A client cannot have the others, or the server finds them itself. */
+/** What a client finds in the store or its vault. Operators learn of that without it. */
+const OF_STORE: readonly ProblemCode[] = ['ERASURE_INCOMPLETE', 'FILES_EXPOSED', 'RECORDED_AHEAD']
+/** The codes that the entry may name. */
 const OF_CLIENTS: readonly ProblemCode[] = [
   'EVENT_UNDECRYPTABLE',
   'FOLD_CHANGED',
@@ -42,7 +44,8 @@ export class UntrustedConditions {
 
   /** Replaces what is known of a connection's client. `given` can be anything. */
   receive(connection: object, given: unknown, address = 'an unknown address'): void {
-    const list = Array.isArray(given) ? given.slice(0, MAX_CONDITIONS) : []
+    const sent = Array.isArray(given) ? given.slice(0, MAX_CONDITIONS) : []
+    const list = sent.filter((one) => !OF_STORE.includes(one?.code))
     const codes = OF_CLIENTS.filter((code) => list.some((one) => one?.code === code))
     if (list.length > 0) this.#troubled.set(connection, { address, codes })
     else if (!this.#troubled.delete(connection)) return

@@ -86,6 +86,6 @@ export interface Problem {
   readonly code: ProblemCode
   /** What is wrong, and what to do. It quotes no decrypted data. */
   readonly message: string
-  /** The consumer or projection that has the problem. For `RETENTION_HELD`, it is the hold, and for `UNKNOWN` the part that was not checked. */
+  /** The consumer, projection or node that has the problem. For `RETENTION_HELD`, it is the hold, and for `UNKNOWN` the part that was not checked. */
   readonly name?: string
 }

@@ -68,7 +68,9 @@ export async function overdueCopies(context: DeletionContext, now = dateNow()): 
     return false
   }
   const found: Problem[] = []
-  for (const copy of ['journal', 'bucket'] as const)
-    if (await isOverdue(copy)) found.push({ code: 'ERASURE_INCOMPLETE', message: ADVICE[copy] })
+  const [code, { node }] = ['ERASURE_INCOMPLETE' as const, context.session.health]
+  if (await isOverdue('journal')) found.push({ code, message: ADVICE.journal })
+  if (await isOverdue('bucket'))
+    found.push({ code, ...(node && { name: `node ${node}` }), message: ADVICE.bucket })
   return found
 }
