@@ -7,6 +7,7 @@ import {
 } from '../../__test__/helpers/journal-servers.js'
 import { runProgram } from '../program.js'
 import { reading } from './reading.js'
+import { starting } from './starting.js'
 import { writing } from './writing.js'
 
 const usual = { events: 60_000, rounds: 5, smoke: 2000 }
@@ -15,7 +16,7 @@ await runProgram({
   name: 'cluster',
   events: 'a round of appends lasts 1 ms for 40 of them; other sizes follow it',
   usual,
-  work: async (settings, measure) => {
+  work: async (settings, measure, isSelected) => {
     if (!hasPostgres || !hasNats) {
       const sentence = 'Nothing is measured: install PostgreSQL and nats-server, on Linux.'
       if (settings.events > usual.smoke) throw new Error(sentence)
@@ -25,6 +26,7 @@ await runProgram({
     try {
       await writing(settings, postgres, nats, measure)
       await reading(settings, postgres, measure)
+      await starting(settings, postgres, measure, isSelected)
     } finally {
       await Promise.all([postgres.stop(), nats.stop()])
     }
