@@ -30,6 +30,8 @@ export interface Deployment {
   readonly hasHints: boolean
   /** Set if the journals' database holds the whole store. */
   readonly home: HomeSettings | undefined
+  /** The option of all nodes. */
+  readonly reads: 'current' | 'local'
   /** If this is set, each store has a vault, which runs in the same mode. */
   readonly personal: Personal | undefined
   /** Replaces `personal` at each opening. If it returns undefined, the process has no keys. */
@@ -80,11 +82,15 @@ export class Machine {
   }
 
   async #open(what: 'store' | 'vault', more: object): Promise<Store> {
-    const { mode, journals, hasHints, home } = this.#deployment
+    const { mode, journals, hasHints, home, reads } = this.#deployment
     if (this.isClient) return Store.connect(`http://${what}.server.invalid`, more)
     const host = `${what}.${this.name}.invalid`
     const link = this.#serves ? { url: `http://${host}` } : undefined
-    const node = mode === 'nodes' && { journal: journals[what].connect(hasHints, home), link }
+    const node = mode === 'nodes' && {
+      journal: journals[what].connect(hasHints, home),
+      link,
+      reads,
+    }
     const store = await Store.open(this.#pathOf(what), { durability: 'none', ...node, ...more })
     if (this.#serves) sim.current.local(opened).servers.set(host, serve(store, host))
     return store
@@ -152,7 +158,8 @@ export function deploymentOf(mode: Mode, personal: Personal | undefined): Deploy
   const journals = { store: new SimulatedJournal(), vault: new SimulatedJournal() }
   const skewMs = mode === 'embedded' ? 0 : pick([0, 0, 2000])
   const home = mode === 'nodes' ? pick(HOMES) : undefined
-  return { mode, journals, home, hasHints: chance(0.7), personal, skewMs }
+  const reads = mode === 'nodes' && chance(0.3) ? 'local' : 'current'
+  return { mode, journals, home, reads, hasHints: chance(0.7), personal, skewMs }
 }
 
 export function machinesOf(deployment: Deployment): Machine[] {

@@ -11,6 +11,7 @@ import { declarations } from './workloads/declarations.js'
 import { encryption } from './workloads/encryption.js'
 import { operator } from './workloads/operator.js'
 import { problems } from './workloads/problems.js'
+import { reads } from './workloads/reads.js'
 import { resets } from './workloads/resets.js'
 import { schemas } from './workloads/schemas.js'
 import { tables } from './workloads/tables.js'
@@ -30,6 +31,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   schemas,
   problems,
   transactions,
+  reads,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

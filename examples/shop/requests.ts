@@ -53,7 +53,6 @@ async function route(shop: Parts, request: IncomingMessage, response: ServerResp
     case 'POST tokens':
       return send(response, 200, { token: await shop.newToken() })
     case 'GET overview':
-      await store.sync() // for writes that another node has acknowledged
       return send(response, 200, {
         orders: await orders.read(),
         items: Object.fromEntries(await items.upTo({ signal: AbortSignal.timeout(30_000) })),

@@ -1,6 +1,7 @@
 // The options with which `serve` runs as a node of a cluster.
 
 import { plainLine } from '../base/plain-text.js'
+import { READS } from '../cluster/options.js'
 import { checkedAddress } from '../rpc/address.js'
 import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
@@ -14,7 +15,12 @@ export const NODE = {
   'journal-timeout': {
     type: 'string',
     value: 'MS',
-    help: 'how long a write waits for an unavailable journal; default: 10000',
+    help: 'how long a call waits for an unavailable journal; default: 10000',
+  },
+  reads: {
+    type: 'string',
+    value: 'MODE',
+    help: "'local' answers from this node's copy during an outage; default: 'current'",
   },
   'node-url': {
     type: 'string',
@@ -29,7 +35,7 @@ export const NODE = {
   },
 } as const satisfies Options
 
-type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'link'>
+type NodeOptions = Pick<StoreOptions, 'journal' | 'journalTimeoutMs' | 'reads' | 'link'>
 
 export async function nodeOptionsOf(
   values: OptionValues<typeof NODE>,
@@ -45,11 +51,14 @@ export async function nodeOptionsOf(
     throw new UsageError(`--${passed} is for a node of a cluster: pass --journal too`)
   }
   const journalTimeoutMs = wholeNumber(values['journal-timeout'], 'journal-timeout', 2 ** 31 - 1)
+  const reads = READS.find((one) => one === (values.reads ?? 'current'))
+  if (reads === undefined)
+    throw new UsageError(`--reads must be 'current' or 'local', not '${values.reads}'`)
   const link = linkOf(values)
-  if (link === undefined || tls?.ca === undefined) return { journal, journalTimeoutMs, link }
+  if (link === undefined || tls?.ca === undefined) return { journal, journalTimeoutMs, reads, link }
   // The other nodes ask for a client certificate too.
   const [cert, key] = await readTexts([tls.cert, tls.key])
-  return { journal, journalTimeoutMs, link: { ...link, cert, key } }
+  return { journal, journalTimeoutMs, reads, link: { ...link, cert, key } }
 }
 
 function linkOf({

@@ -9,7 +9,9 @@ export type JournalError = TetralogError<'ERR_JOURNAL'>
 
 const RECOVERY =
   "Nothing is written until the cluster is recovered: 'tetralog journal check' shows which copy is the most advanced, and 'tetralog journal restore' starts a new journal from it."
-const RETRY = 'Reads still work; retry the write when it is back.'
+const RETRY = 'Try again when it is back.'
+const READ_LOCALLY =
+  "To read this node's copy even though it may be out of date, open it with reads: 'local', or serve it with --reads local."
 const CLONE =
   "Recreate this node in an empty directory. With the option link (--node-url) it then clones a peer by itself; otherwise use 'tetralog clone'. If it has a bucket, give it a new prefix too."
 
@@ -52,6 +54,13 @@ export function tooSlow(journal: Journal, timeoutMs: number): JournalError {
 export function withAdvice(error: unknown, advice: string): JournalError {
   const { outage, message } = error as Error & { readonly outage?: string }
   return journalError('away', outage === undefined ? message : `${outage} ${advice}`)
+}
+
+/** A read cannot catch up with the journal. `cause` is the error that keeps the node from following it. */
+export function notCurrent(cause: Error): JournalError {
+  const { reason, message } = problemOf(cause)
+  const { item } = cause as JournalError
+  return journalError(reason === 'local' ? 'behind' : reason, `${message} ${READ_LOCALLY}`, item)
 }
 
 /** A request needs newer data than this node has, and the node cannot catch up. */

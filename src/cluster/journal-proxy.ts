@@ -41,6 +41,7 @@ export interface ProxiedSettings {
   readonly keepMs: number | undefined
   readonly isTemporary: boolean | undefined
   readonly timeoutMs: number
+  readonly reads: NodeSettings['reads']
   readonly link:
     | (Omit<NonNullable<NodeSettings['link']>, 'url'> & { readonly url: string })
     | undefined
@@ -59,6 +60,7 @@ function throwPostable(error: NodeJS.ErrnoException): never {
 export function proxyJournal({
   journal,
   timeoutMs,
+  reads,
   link,
   isTemporary,
 }: NodeSettings): ProxiedSettings {
@@ -94,6 +96,7 @@ export function proxyJournal({
     keepMs: home?.keepMs,
     isTemporary,
     timeoutMs,
+    reads,
     link: link && { ...link, url: link.url.href },
   }
 }
@@ -107,6 +110,7 @@ export function journalFromProxy({
   keepMs,
   isTemporary,
   timeoutMs,
+  reads,
   link,
 }: ProxiedSettings): NodeSettings {
   const listeners = new Map<number, (() => void) | undefined>()
@@ -143,5 +147,11 @@ export function journalFromProxy({
       ),
     }),
   }
-  return { journal, timeoutMs, isTemporary, link: link && { ...link, url: new URL(link.url) } }
+  return {
+    journal,
+    timeoutMs,
+    reads,
+    isTemporary,
+    link: link && { ...link, url: new URL(link.url) },
+  }
 }

@@ -58,6 +58,7 @@ export class Replica {
   bytes = 0
   readonly progress = new JournalProgress()
   #chain: Chain
+  #isNotifying = false
   #compared = { n: 0, at: 0 }
   readonly #context: NodeContext
   readonly #journal: Journal
@@ -81,6 +82,11 @@ export class Replica {
 
   get appliedIndex(): AppliedIndex {
     return this.#chain.appliedIndex
+  }
+
+  /** Whether the copy has applied an entry, and the rest of the store has been told of its changes. */
+  hasReached(item: number): boolean {
+    return !this.#isNotifying && item <= this.appliedIndex.n
   }
 
   /** Whether the last entry is part of an incomplete change. */
@@ -224,7 +230,12 @@ export class Replica {
     if (values.length > 0) this.saved = chain.settled.n
     const author = changes.findLast(({ hasAppends }) => hasAppends)?.author
     if (author !== undefined) this.writer = { id: author, at: now() }
-    await this.#listener.applied(changes, values)
+    this.#isNotifying = true
+    try {
+      await this.#listener.applied(changes, values)
+    } finally {
+      this.#isNotifying = false
+    }
   }
 
   /** Saves the applied index now. Otherwise it is saved only together with state values. */

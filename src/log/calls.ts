@@ -34,8 +34,11 @@ export const CONFIRM: CallDeclaration<number | undefined, number> = {
   lasts: 'long',
 }
 
-/** Resolves when the node has applied every entry that its journal had at the time of the call. */
-export const CATCH_UP: CallDeclaration<undefined, void> = {
+/**
+ * Resolves when the node has applied every entry that its journal had at the time of the call. With `'read'`, it does
+ * not queue behind the node's puts, and gives up sooner in a long outage.
+ */
+export const CATCH_UP: CallDeclaration<'read' | undefined, void> = {
   name: 'catchUp',
   action: 'Reading',
   right: 'read',

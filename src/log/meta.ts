@@ -7,13 +7,15 @@ import { wellFormed } from '../base/validate/text.js'
 import type { Meta } from '../types/index.js'
 import { jsonEncoder } from './codec/json.js'
 import type { StoreContext } from './context.js'
+import { whenCurrent } from './read/current.js'
 import { Listing } from './read/listing.js'
 
-export function metaOf({ state, order }: StoreContext): Meta {
+export function metaOf({ session, state, order }: StoreContext): Meta {
   const encode = jsonEncoder()
   return {
     async get<T>(name: string): Promise<T | undefined> {
-      const bytes = await state.get('meta', wellFormed(name, 'name'))
+      const checked = wellFormed(name, 'name')
+      const bytes = await whenCurrent(session, () => state.get('meta', checked))
       return bytes === undefined ? undefined : (decode(bytes) as T)
     },
     async set(name, value) {
@@ -30,7 +32,7 @@ export function metaOf({ state, order }: StoreContext): Meta {
       const { prefix = '' } =
         options === undefined ? {} : readFields(options, 'options', ['prefix'])
       const start = wellFormed(prefix, 'options.prefix')
-      return new Listing('values', async function* () {
+      return new Listing(session, 'values', async function* () {
         for await (const page of state.listAll('meta', start)) {
           yield page.map(({ name, value }) => ({ name, value: decode(value) }))
         }

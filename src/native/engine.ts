@@ -37,6 +37,8 @@ type FastPath =
   | 'infoState'
   | 'changeCountNow'
 
+export type CurrentCalls = Pick<Engine, 'read' | 'head' | 'versionAsync' | 'lastVersion'>
+
 export interface Engine
   extends Pick<NativeStore, EngineCall | CachedMember | 'verify' | 'close'>,
     Partial<Pick<NativeStore, FastPath>> {
@@ -45,6 +47,8 @@ export interface Engine
   linkStart(position: number): Uint8Array | Promise<Uint8Array>
   /** Returns the newest position as of this call, whereas `newest()` may be out of date. */
   askNewest?(): Promise<number>
+  /** Set over RPC. A node catches up with its journal before it answers these calls. */
+  readonly current?: CurrentCalls
   /** Set over RPC, where the server holds the signing key. */
   readonly server?: {
     signHead(): Promise<string>

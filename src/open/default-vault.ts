@@ -40,7 +40,12 @@ export async function openDefaultVault(
   const mayCreate = node !== undefined && (create || existsSync(join(directory, 'MANIFEST')))
   const given = { create: mayCreate, readOnly, shared, lockTimeoutMs, signal }
   const journal = home?.vault()
-  const options = storeOptions({ ...given, journal, journalTimeoutMs: node?.timeoutMs })
+  const options = storeOptions({
+    ...given,
+    journal,
+    journalTimeoutMs: node?.timeoutMs,
+    reads: node?.reads,
+  })
   const isTemporary = node?.isTemporary
   return await openPath(path, {
     ...options,

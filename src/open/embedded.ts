@@ -227,6 +227,6 @@ export async function openOwn(
   if (readOnly) watchDeclaration(weakRef(context))
   else if (path !== undefined) resumeIndexes(context)
   if (compressAfterBytes !== undefined) startCompressing(weakRef(session), compressAfterBytes)
-  if (info.isNode) session.catchUp = () => context.writer.call(CATCH_UP, undefined)
+  if (info.isNode) session.catchUp = (purpose) => context.writer.call(CATCH_UP, purpose)
   return context
 }

@@ -7,6 +7,7 @@ import { fromNative, invalidArgument } from '../base/errors.js'
 import { parseJson } from '../base/platform.js'
 import { DEFAULT_VAULT, FORWARD, NOTE_DEFAULT_VAULT, REMOVE_NODE } from '../cluster/calls.js'
 import type { Cluster } from '../cluster/cluster.js'
+import { notCurrent } from '../cluster/errors.js'
 import { answerForwarded, FORWARD_PULL } from '../cluster/pull-forwarder.js'
 import { removeNodeHere } from '../cluster/removal.js'
 import * as consumerCalls from '../features/consumers/calls.js'
@@ -132,7 +133,11 @@ export const WRITER_CALLS: ReadonlyMap<string, Handler> = new Map([
     if (bucket === undefined) throw withoutBucket()
     return bucket.confirm(typeof position === 'number' ? position : addon.newest())
   }),
-  handle(logCalls.CATCH_UP, async ({ cluster }) => cluster?.node.catchUp()),
+  handle(logCalls.CATCH_UP, async ({ cluster, damagedNode }, purpose) => {
+    if (purpose !== 'read') return cluster?.node.catchUp()
+    if (damagedNode?.problem) throw notCurrent(new Error(damagedNode.problem.message))
+    return cluster?.node.catchUpToRead()
+  }),
   handle(
     logCalls.CLUSTER_STATS,
     async ({ cluster, damagedNode }) => cluster?.stats() ?? damagedNode,

@@ -230,6 +230,7 @@ export class RpcConnection implements Receiver {
         limits: limits?.digest,
         status: this.#status.current(),
         node: session.health.node,
+        ...(session.health.hasCurrentReads && { hasCurrentReads: true as const }),
         canResign: resign !== undefined,
         hasDiverged,
         marks: this.#isLocal ? this.#options.context.contention.marks : [],
@@ -285,7 +286,7 @@ export class RpcConnection implements Receiver {
    * Runs a call. If it does not have to wait, as most short reads do not, it is answered within the socket's callback.
    */
   #run(id: number, message: CallMessage, isRepeated: boolean, bytes: number): void {
-    const [name, given] = message
+    const [name, given, , , isCurrent] = message
     const { calls, moreReads, resign } = this.#options
     const declared = calls.get(name)?.declared
     const row = declared ?? rowOf(READING_CALLS, name) ?? rowOf(moreReads, name)
@@ -300,9 +301,13 @@ export class RpcConnection implements Receiver {
       this.#callBytes[call.span] += bytes
       this.#settle(call, () => {
         this.#admit(call)
-        return 'run' in row
-          ? row.run(this.#reads, given as never, call, this.#options.context)
-          : this.#write(row, given, call)
+        if (!('run' in row)) return this.#write(row, given, call)
+        const { context } = this.#options
+        const read = () => row.run(this.#reads, given as never, call, context)
+        const { catchUp, health } = context.session
+        return isCurrent === true && health.hasCurrentReads && catchUp
+          ? catchUp('read').then(read)
+          : read()
       })
     }
   }

@@ -28,10 +28,12 @@ interface PendingRead {
 
 export class GroupedReads {
   readonly #rpc: RpcClient
+  readonly #isCurrent: boolean
   readonly #groups = new TickGroups<PendingRead>(MAX_READS, (group) => this.#send(group))
 
-  constructor(rpc: RpcClient) {
+  constructor(rpc: RpcClient, isCurrent = false) {
     this.#rpc = rpc
+    this.#isCurrent = isCurrent
   }
 
   /**
@@ -47,22 +49,24 @@ export class GroupedReads {
       group.map(({ id, spec }) => [id, spec.length]),
       Buffer.concat(group.map(({ spec }) => spec)),
     ]
-    this.#rpc.call<Group, Uint8Array>({ name: 'readGroup' }, given).then(
-      (answer) => {
-        const view = new DataView(answer.buffer, answer.byteOffset)
-        let end = group.length * LENGTH_BYTES
-        for (const [nth, { resolve }] of group.entries()) {
-          const start = end
-          end += view.getUint32(nth * LENGTH_BYTES, true)
-          resolve(end > start ? answer.subarray(start, end) : undefined)
-        }
-      },
-      (error: unknown) => {
-        for (const { resolve, reject } of group)
-          if (GROUP_FAILURES.some((code) => hasCode(error, code))) resolve(undefined)
-          else reject(error)
-      },
-    )
+    this.#rpc
+      .call<Group, Uint8Array>({ name: 'readGroup' }, given, { isCurrent: this.#isCurrent })
+      .then(
+        (answer) => {
+          const view = new DataView(answer.buffer, answer.byteOffset)
+          let end = group.length * LENGTH_BYTES
+          for (const [nth, { resolve }] of group.entries()) {
+            const start = end
+            end += view.getUint32(nth * LENGTH_BYTES, true)
+            resolve(end > start ? answer.subarray(start, end) : undefined)
+          }
+        },
+        (error: unknown) => {
+          for (const { resolve, reject } of group)
+            if (GROUP_FAILURES.some((code) => hasCode(error, code))) resolve(undefined)
+            else reject(error)
+        },
+      )
   }
 }
 

@@ -80,6 +80,8 @@ export interface HandshakeResponse {
   readonly key?: string | undefined
   /** The node's id, if the store is a node. */
   readonly node?: string | undefined
+  /** Set if it is a node whose reads first catch up with the journal. */
+  readonly hasCurrentReads?: true | undefined
   /** Whether the writer releases its lock on request. */
   readonly canResign: boolean
   /** Whether the log lacks an event or a deletion that the client has seen, as after a restore. */

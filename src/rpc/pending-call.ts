@@ -12,6 +12,8 @@ export type RemoteCall<Args = unknown, Result = unknown> = Pick<
 export interface RemoteOptions extends Call<never> {
   /** Whether the call waits for the other side indefinitely. Long-lived calls do so by default. */
   readonly hasNoTimeout?: boolean
+  /** Whether a node catches up with its journal before it answers this read. */
+  readonly isCurrent?: boolean | undefined
   /** Called each time the call is sent. */
   onSend?(): void
   /** Asks for the events that an append stores. */
@@ -50,7 +52,13 @@ export class PendingCall {
     this.attempts = options.isRepeated ? 1 : 0
     this.hasNoTimeout =
       options.hasNoTimeout ?? (declared.lasts === 'long-lived' && !declared.timesOutAtFirst)
-    if (declared.writes === undefined) this.#message = encode(KIND.call, id, [declared.name, args])
+    if (declared.writes !== undefined) return
+    const { name } = declared
+    this.#message = encode(
+      KIND.call,
+      id,
+      options.isCurrent ? [name, args, null, null, true] : [name, args],
+    )
   }
 
   /** Whether an unanswered attempt may have changed the store. */

@@ -6,15 +6,19 @@ import type { Waiter, WakeUps } from '../log/read/wake-ups.js'
 import type { Engine } from '../native/engine.js'
 import type { RpcClient } from './client.js'
 import { GroupedReads } from './grouped-reads.js'
+import type { RemoteOptions } from './pending-call.js'
 import type { ReadingCall, RemoteWaiter } from './reading-calls.js'
 import { newReadId, RemoteRead } from './remote-read.js'
 
+const CURRENT = { isCurrent: true } as const
+
 export function remoteEngine(rpc: RpcClient): Engine {
   const grouped = new GroupedReads(rpc)
+  const groupedCurrent = new GroupedReads(rpc, true)
   const remote =
-    (name: ReadingCall) =>
+    (name: ReadingCall, options?: RemoteOptions) =>
     (...given: unknown[]): Promise<never> =>
-      rpc.call({ name }, given) as Promise<never>
+      rpc.call({ name }, given, options) as Promise<never>
   const ofValues =
     (name: ReadingCall) =>
     (...given: unknown[]): Promise<never> => {
@@ -38,6 +42,12 @@ export function remoteEngine(rpc: RpcClient): Engine {
     hasExpiredBy: remote('hasExpiredBy'),
     linkStart: remote('linkStart'),
     recomputeRoot: remote('recomputeRoot'),
+    current: {
+      head: remote('head', CURRENT),
+      versionAsync: remote('versionAsync', CURRENT),
+      lastVersion: remote('lastVersion', CURRENT),
+      read: (spec) => new RemoteRead(rpc, spec, isStream(spec) ? groupedCurrent : undefined, true),
+    },
     server: { signHead: remote('signHead'), proveEvent: remote('proveEvent') },
     stats: remote('stats'),
     stateGet: ofValues('stateGet'),

@@ -26,12 +26,15 @@ export class RemoteRead implements EngineRead {
   /** The spec for the remainder of the read, or undefined if this kind of read cannot be resumed. */
   #rest: Uint8Array | undefined
   #first: FirstBatch | undefined
+  /** Whether the server has yet to catch up for this read. */
+  #isCurrent: boolean
   #isOpen = false
   #isCancelled = false
   #stop: AbortController | undefined
 
-  constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch) {
+  constructor(rpc: RpcClient, spec: Uint8Array, first?: FirstBatch, isCurrent = false) {
     this.#rpc = rpc
+    this.#isCurrent = isCurrent
     this.#refuseOtherLog = rpc.pinLog(isFollowing(spec))
     this.#rest = new Uint8Array(spec)
     this.#first = first
@@ -42,6 +45,7 @@ export class RemoteRead implements EngineRead {
     this.#first = undefined
     const bytes =
       (first && (await first)) ?? (await this.#ask().catch((error) => this.#askAgain(error)))
+    this.#isCurrent = false
     if (bytes === null || isLast(bytes)) this.#isOpen = false
     else if (this.#rest !== undefined) {
       const order = orderOf(this.#rest)
@@ -84,7 +88,10 @@ export class RemoteRead implements EngineRead {
       throw fromData({ ...this.#rpc.silence, message })
     }
     this.#isOpen = true
-    return (await this.#rpc.call({ name: 'read' }, [this.#id, rest], call)) as Uint8Array | null
+    return (await this.#rpc.call({ name: 'read' }, [this.#id, rest], {
+      ...call,
+      isCurrent: this.#isCurrent,
+    })) as Uint8Array | null
   }
 
   #signal(): AbortSignal {
@@ -95,12 +102,14 @@ export class RemoteRead implements EngineRead {
   count(): Promise<number> {
     return this.#rpc.call({ name: 'count' }, this.#rest, {
       signal: this.#signal(),
+      isCurrent: this.#isCurrent,
     }) as Promise<number>
   }
 
   explain(): Promise<string> {
     return this.#rpc.call({ name: 'explain' }, this.#rest, {
       signal: this.#signal(),
+      isCurrent: this.#isCurrent,
     }) as Promise<string>
   }
 

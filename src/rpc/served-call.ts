@@ -6,7 +6,8 @@ export type CallMessage = [
   name: string,
   args: unknown,
   retry?: RetryHeader | null,
-  readBack?: WantedEvents,
+  readBack?: WantedEvents | null,
+  isCurrent?: boolean,
 ]
 
 interface ReceivedCall {
@@ -43,7 +44,7 @@ export class ServedCall implements Call<unknown> {
     this.bytes = bytes
     this.isRepeated = isRepeated
     this.retry = message[2] ?? undefined
-    this.readBack = message[3]
+    this.readBack = message[3] ?? undefined
     this.declared = declared
     this.mayLast = lasts !== undefined
     this.span = lasts === 'long-lived' ? 'longLived' : 'short'

@@ -6,6 +6,7 @@ import type { Checkpoint, EventType, RecordedEvent } from './events.js'
 export interface SubscribeOptions {
   /**
    * Where to start: at the oldest event (`'start'`), at the first event after this call (`'now'`), or at a position.
+   * A cluster node has to ask its journal where `'now'` is, so await `caughtUp` before you append through another node.
    * Default: `'start'`.
    */
   readonly from?: 'start' | 'now' | number | undefined

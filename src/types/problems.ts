@@ -9,7 +9,7 @@
  * - `FILES_EXPOSED`: every user of the machine can read the store's files.
  * - `BUCKET_FAILING`: uploads fail, or cold events cannot be fetched.
  * - `BUCKET_UNUSED`: the store has a continuous backup, or was restored from one, but its writer has no bucket.
- * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads may be stale, or cannot write to it.
+ * - `JOURNAL_FAILING`: the node does not follow its journal, so its reads fail or may be stale, or it cannot write to it.
  * - `JOURNAL_NEEDS_BACKUP`: the journal cannot be pruned, because no backup has its old entries.
  * - `BASE_MISSING`: the journal's database does not hold the whole store yet, so the nodes' directories are still needed.
  * - `COPY_SET_ASIDE`: a node had writes that its database has lost, as after a restore, and has set its files aside.

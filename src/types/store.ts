@@ -131,10 +131,17 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
    */
   readonly journal?: Journal | undefined
   /**
-   * How long a write waits for the journal without progress before it rejects with `ERR_JOURNAL`, in milliseconds.
+   * How long a call waits for the journal without progress before it rejects with `ERR_JOURNAL`, in milliseconds.
    * Default: 10,000.
    */
   readonly journalTimeoutMs?: number | undefined
+  /**
+   * What a node's reads see. With `'current'`, each read first asks the journal, and so sees every write that any node
+   * had acknowledged before it began. It rejects with `ERR_JOURNAL` while the journal is unavailable. With `'local'`,
+   * reads use the node's own copy as it is. They are much faster and work during an outage, but may lack the latest
+   * writes of other nodes. Clients of `Store.connect()` read as their server does. Default: `'current'`.
+   */
+  readonly reads?: 'current' | 'local' | undefined
   /**
    * This node's address, at which it must serve the store, and its credentials for the other nodes. With it, nodes
    * forward appends to one writer instead of competing for the journal, and a new node can clone a running one.
@@ -202,7 +209,7 @@ export interface StoreOptions<P = never> extends Omit<MemoryOptions<P>, 'time'> 
  * The state of a remote store's connection.
  *
  * - `'connected'`: calls are answered, and subscriptions receive new events.
- * - `'degraded'`: the node responds, but has stopped replicating. Reads may be stale, and the client is looking for
+ * - `'degraded'`: the node responds, but has stopped replicating. Reads fail or may be stale, and the client is looking for
  *   another node.
  * - `'reconnecting'`: the connection was lost, and calls wait while the client reconnects.
  * - `'disconnected'`: the server rejected the client, for example because of its token. The next call tries again, but

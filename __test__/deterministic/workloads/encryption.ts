@@ -57,6 +57,8 @@ class EncryptionRun {
     world.repeat(2 * callMs, () => this.#register(store))
     world.repeat(callMs, () => this.#write(store))
     world.repeat(eraseMs, () => this.#people.length > 0 && this.#erase(store, pick(this.#people)))
+    if (world.mode === 'nodes' && world.deployment.reads === 'current')
+      world.repeat(callMs / 4, () => this.#readErased(store))
     if (folds) world.repeat(2 * callMs, () => world.attempt('fold', () => this.#state(store)))
     if (consumes) void this.#consume(store)
     if (compacts) world.repeat(2 * eraseMs, () => world.attempt('compact', () => store.compact()))
@@ -91,6 +93,14 @@ class EncryptionRun {
       store.query({ entity, ...PEOPLE }).toArray(),
     )
     if (secretsOf(read?.value ?? []).length > 0) fail('the erasing process still decrypts', entity)
+  }
+
+  /** On nodes, no read decrypts a person whose erasure was acknowledged before it began. */
+  async #readErased(store: Store): Promise<void> {
+    const erased = [...this.#erasures].filter(([, isDone]) => isDone).map(([entity]) => entity)
+    const read = await this.world.attempt('read', () => store.query(PEOPLE).toArray())
+    const [secret] = secretsOf(read?.value.filter(({ entity }) => erased.includes(entity)) ?? [])
+    if (secret) fail('another node still decrypts', secret)
   }
 
   async #state(store: Store, how = pick(['load', 'project'])): Promise<string[]> {

@@ -13,7 +13,7 @@
 // docs/internals/consumers.md follows one failed event through these files.
 
 import { ON_LEAVE, STARTS_AFRESH } from '../../base/adapter-keys.js'
-import { closed, consumerRunning, readOnly } from '../../base/errors.js'
+import { closed, consumerRunning, hasCode, readOnly } from '../../base/errors.js'
 import { bindAsyncContext } from '../../base/loop/context.js'
 import { pid } from '../../base/platform.js'
 import { channels, tracedWithoutResult } from '../../base/telemetry.js'
@@ -63,13 +63,16 @@ export async function consume(
   options.signal?.throwIfAborted()
   if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
   // With `from: 'now'`, the start is fixed here, so that events appended while the consumer starts are delivered.
-  const present = options.start === undefined ? undefined : resolveStart(session, options.start)
+  const present = options.start === undefined ? undefined : resolveStart(context, options.start)
   // Reserve the name before the first `await`, so that a second call of `consume()` is refused.
   ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
   const onEnd = (): void => void ownConsumers.delete(name)
   try {
     // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
-    const [resolved] = await Promise.all([present, context.order.settled()])
+    const [resolved] = await Promise.all([
+      Promise.resolve(present).catch((error: unknown) => startOfKnown(context, name, error)),
+      context.order.settled(),
+    ])
     const start =
       session.isRemote && resolved !== undefined ? await pinnedStart(context, resolved) : resolved
     if (match === undefined) refuseWithoutFilter(name, await readRecord(context.state, name))
@@ -93,6 +96,16 @@ export async function consume(
     onEnd()
     throw error
   }
+}
+
+/** A consumer that exists continues from its checkpoint, so it may start although the journal cannot say where `'now'` is. */
+async function startOfKnown(
+  { session, state }: StoreContext,
+  name: string,
+  error: unknown,
+): Promise<number> {
+  if (!hasCode(error, 'ERR_JOURNAL') || (await readRecord(state, name)) === undefined) throw error
+  return session.native.newest()
 }
 
 /** Wraps a handler so that each call is traced on the diagnostics channel, if that has subscribers. */

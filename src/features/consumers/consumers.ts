@@ -8,6 +8,7 @@ import { boolean, readFields } from '../../base/validate/options.js'
 import { parkedEvent, parkedOptions } from '../../base/validate/parked.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { StoreContext } from '../../log/context.js'
+import { whenCurrent } from '../../log/read/current.js'
 import { Listing } from '../../log/read/listing.js'
 import { startOf } from '../../log/subscribe/options.js'
 import type { Writer } from '../../log/writer.js'
@@ -67,7 +68,7 @@ export function consumersOf(context: StoreContext): Consumers {
     settle: async (name: string, settlement: unknown) =>
       settleEvents(context, name, settlement) as never,
     list: () =>
-      new Listing('consumers', async function* () {
+      new Listing(session, 'consumers', async function* () {
         for await (const page of state.listAll('consumer', '')) {
           const names = page.map(({ name }) => name)
           const infos = await writer().call(GET_CONSUMERS, names)
@@ -75,12 +76,13 @@ export function consumersOf(context: StoreContext): Consumers {
         }
       }),
     async get(name) {
-      const info = await writer().call(GET_CONSUMER, consumerName(name))
+      const checked = consumerName(name)
+      const info = await whenCurrent(session, () => writer().call(GET_CONSUMER, checked))
       return info && readable(info)
     },
     parked(given, options) {
       const [name, selection] = [consumerName(given), parkedOptions(options)]
-      return new Listing(`what '${name}' has parked`, async function* () {
+      return new Listing(session, `what '${name}' has parked`, async function* () {
         await writer().call(FLUSH_CONSUMER, name)
         const record = await knownRecord(state, name)
         for await (const page of listParked(context, name, record, selection))

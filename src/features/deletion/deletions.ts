@@ -19,6 +19,7 @@ export function deletionReading(context: StoreContext): Reading<Deletion> {
     session,
     limit: undefined,
     signal: undefined,
+    isCurrent: true,
     spec: deletionsSpec,
     decode: (bytes: Uint8Array) => decodeDeletions(bytes),
     prepare: (deletions: readonly Deletion[]) => addAuthors(context, deletions),

@@ -98,7 +98,7 @@ export function retentionOf(context: StoreContext): Retention {
   return {
     set: set as Retention['set'],
     list: () =>
-      new Listing('retention rules', async function* () {
+      new Listing(session, 'retention rules', async function* () {
         for await (const page of ruleRecords(session, state).list())
           yield page.map((rule) => ({ ...rule, match: writtenFilters(rule.match) }))
       }),

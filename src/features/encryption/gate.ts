@@ -10,6 +10,7 @@ import { fromData } from '../../base/error-data.js'
 import { demand } from '../../base/permissions.js'
 import type { StoreContext } from '../../log/context.js'
 import { ERASED } from '../../log/personal/codec/vault-facts.js'
+import { beforeRead } from '../../log/read/current.js'
 import { readEachLatest } from '../../log/read/single-events.js'
 import { VaultBinding } from './binding.js'
 import type { Binding } from './calls.js'
@@ -29,7 +30,7 @@ export async function erasedAmong(
   vault: StoreContext,
   subjects: readonly string[],
 ): Promise<string[]> {
-  await awaitCurrentCopy(vault)
+  await (beforeRead(vault.session) ?? awaitCurrentCopy(vault))
   const events = await readEachLatest(vault.session, subjects)
   return subjects.filter((_, nth) => events[nth]?.fact === ERASED)
 }

@@ -312,7 +312,7 @@ export class Runner implements LeaseHolder {
     this.#refuseOtherLog = this.#context.session.pinLog()
     this.#synced = -1
     const events = subscribe(
-      this.#context.session,
+      this.#context,
       // A query keeps the stored spelling of its filters, which a program could not pass.
       new LogQuery(this.#context.session, this.filters, {}),
       { ...start, partial: true },

@@ -26,7 +26,7 @@ export function indexesOf({ session, writer, order }: StoreContext): Indexes {
       await withProgress(signal, onProgress, (call) => writer.call(AWAIT_INDEX, checked.name, call))
     },
     list: () =>
-      new Listing('indexes', async function* () {
+      new Listing(session, 'indexes', async function* () {
         session.refuseIfClosed()
         yield await writer.call(LIST_INDEXES, undefined)
       }),

@@ -10,6 +10,7 @@ import { printableInQuotes } from '../../base/printable.js'
 import { isJsonNumber } from '../../log/codec/exact-numbers.js'
 import { isUuid, uuidFrom, uuidOf } from '../../log/codec/uuid.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
+import { beforeRead } from '../../log/read/current.js'
 import { checkFilters } from '../../log/read/filter.js'
 import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
@@ -56,6 +57,7 @@ export async function lineageOf<E extends EventType>(
       `must be an event that was read from the store, not ${describe(event)}`,
     )
   }
+  if (session.catchesUpToRead) await beforeRead(session)
   const keep = (one: RecordedEvent) => one as RecordedEvent<E>
   const { kept: events, edges } = await traceLineage(session, event as Identified, keep, {})
   return { events, edges, toDot: () => dotOf(events, edges) }

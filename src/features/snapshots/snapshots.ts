@@ -19,6 +19,7 @@ import { entityName } from '../../base/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../base/validate/options.js'
 import { snapshotName } from '../../base/validate/text.js'
 import type { StoreContext, WriterContext } from '../../log/context.js'
+import { beforeRead } from '../../log/read/current.js'
 import { Listing } from '../../log/read/listing.js'
 import { streamReading } from '../../log/read/plain-readings.js'
 import type { Session } from '../../log/read/session.js'
@@ -103,6 +104,7 @@ export function snapshotsOf(context: StoreContext): Snapshots {
     async load<S>(entity: string, options?: { atMost?: number; name?: string }) {
       const of = entityName(entity, 'snapshots')
       const { version = MAX, name = '' } = selectionOf(options, 'atMost')
+      if (session.catchesUpToRead) await beforeRead(session)
       for await (const { head, value, name: key } of entries(log, of, name)) {
         if (head && (head.version > version || (await isOutdated(session, head, of)))) continue
         const saved = decodeState(value)
@@ -117,7 +119,7 @@ export function snapshotsOf(context: StoreContext): Snapshots {
     list(entity, options) {
       const wanted = entity === undefined ? undefined : entityName(entity, 'snapshots')
       const { name } = selectionOf(options)
-      return new Listing(`snapshots of ${wanted ?? 'all entities'}`, async function* () {
+      return new Listing(session, `snapshots of ${wanted ?? 'all entities'}`, async function* () {
         let last = ''
         for await (const { head, name: key } of entries(log, wanted, name)) {
           if (head === undefined) continue

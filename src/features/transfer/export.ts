@@ -1,13 +1,14 @@
 // Implements `store.export()`, which writes events to a file or stream.
 
 import { coded } from '../../base/errors.js'
+import { unlessAborted } from '../../base/loop/abort.js'
 import { resultBudget } from '../../base/loop/turn-budget.js'
 import type { StoreContext } from '../../log/context.js'
 import { encryptionMissing } from '../../log/personal/codec/envelope.js'
 import { isUndecryptable } from '../../log/personal/read/undecryptable.js'
 import { countMissed } from '../../log/read/missed.js'
 import { LogQuery } from '../../log/read/query.js'
-import { readHead } from '../../log/read/single-events.js'
+import { currentHead } from '../../log/read/single-events.js'
 import type { RecordedEvent, Transferred } from '../../types/index.js'
 import { FORMATS } from './formats.js'
 import type { exportOptions } from './options.js'
@@ -33,7 +34,7 @@ export async function exportEvents(
   const { keys, personal } = session
   if (subject !== undefined && keys === undefined)
     throw encryptionMissing('options.subject', subject)
-  const head = upTo ?? (await readHead(session))
+  const head = upTo ?? (await unlessAborted(currentHead(session), signal))
   const window = { asOf: head, decrypt: false, ...(signal && { signal }) }
   // The query checks mixed fields itself.
   const stored = session.onStored(filters, 'options.match')

@@ -1,10 +1,12 @@
 // Signs heads, and formats proofs as text. The signing key never leaves the process that it was passed to.
+
 import { invalidArgument, keyError } from '../../base/errors.js'
 import { formatHead, PROOF_FORMAT } from '../../base/signed-formats.js'
 import { type Signer, signNote } from '../../base/signer.js'
 import { integer } from '../../base/validate/options.js'
 import type { NativeTreeHead } from '../../native/binding.js'
 import type { StoreContext } from '../context.js'
+import { beforeRead } from '../read/current.js'
 import { isAheadOfNode, type Session } from '../read/session.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from './calls.js'
 
@@ -42,7 +44,9 @@ const signed = ({ size, root }: NativeTreeHead, signer: Signer): string =>
   signNote(formatHead({ origin: signer.name, size, root: base64(root) }), signer)
 
 export async function signHead(context: StoreContext): Promise<string> {
-  const { server } = context.session.native
+  const { session } = context
+  if (session.catchesUpToRead) await beforeRead(session)
+  const { server } = session.native
   if (server !== undefined) return await server.signHead()
   const signer = signerOf(context)
   return signed(await context.writer.call(TREE_HEAD, undefined), signer)
@@ -53,6 +57,7 @@ export async function proveEvent(context: StoreContext, at: unknown, of: unknown
   if (size !== undefined && size <= position)
     throw invalidArgument('size', `must be above the position ${position}, not ${size}`)
   const { session, writer } = context
+  if (session.catchesUpToRead) await beforeRead(session)
   const { server } = session.native
   if (server !== undefined) return await server.proveEvent(position, size)
   const signer = signerOf(context)

@@ -17,6 +17,8 @@ const OUTAGE_MESSAGE =
 export class Health {
   /** The id of the node that serves the reads, if the store is replicated. */
   node: string | undefined
+  /** Whether the store is a node, or a client of one, that does not have the option `reads: 'local'`. */
+  hasCurrentReads = false
   readonly conditions = new Conditions()
   /** The periodic check for problems, which lives as long as this object. */
   checks: Task | undefined

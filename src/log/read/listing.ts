@@ -1,21 +1,27 @@
 // Implements `Reading` for paged data that is not in the log, such as values of the state log or the list of consumers.
+
 import { inspect } from 'node:util'
 import { NotAwaited } from '../../base/not-awaited.js'
 import { strictMethods } from '../../base/validate/arity.js'
 import type { Reading, Reducer } from '../../types/index.js'
+import { beforeRead } from './current.js'
 import { formatForInspect, type InspectArguments } from './inspection.js'
 import { reduceBatches } from './reduce.js'
+import type { Session } from './session.js'
 
-/** Each use of the reading calls `pages` again. */
+/** Each use of the reading calls `pages` again, after a node has caught up. */
 export class Listing<T> extends NotAwaited implements Reading<T> {
   readonly #of: string
   readonly #pages: () => AsyncGenerator<readonly T[], void>
 
   /** `of` describes what is listed. */
-  constructor(of: string, pages: () => AsyncGenerator<readonly T[], void>) {
+  constructor(session: Session, of: string, pages: () => AsyncGenerator<readonly T[], void>) {
     super()
     this.#of = of
-    this.#pages = pages
+    this.#pages = async function* () {
+      if (session.catchesUpToRead) await beforeRead(session)
+      yield* pages()
+    }
   }
 
   [inspect.custom](...inspecting: InspectArguments): string {

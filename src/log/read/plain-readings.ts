@@ -30,7 +30,7 @@ export function allReading<E extends EventType>(
 }
 
 /** Describes a reading for console.log(). */
-function about({ signal: _, ...window }: Window, entity?: string): object {
+function about({ signal: _, isCurrent: __, ...window }: Window, entity?: string): object {
   return { of: 'events', entity, ...window }
 }
 
@@ -46,6 +46,7 @@ export function nameReading<T>(
     session,
     limit,
     signal,
+    isCurrent: true,
     spec: (limit: number | undefined) => namesSpec(coordinate, prefix, after, limit),
     decode: (bytes: Uint8Array) => decodeNames(bytes, infoOf),
   }

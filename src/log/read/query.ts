@@ -98,7 +98,7 @@ export class LogQuery<E extends EventType = EventType>
 
   [inspect.custom](...inspecting: InspectArguments): string {
     const fieldsOf = (): object => {
-      const { signal: _, ...window } = this.#window
+      const { signal: _, isCurrent: __, ...window } = this.#window
       return { filters: formatFilters(this.#filters), ...window }
     }
     return formatForInspect('Query', fieldsOf, inspecting)

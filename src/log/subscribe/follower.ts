@@ -13,6 +13,7 @@ import { isVaultError } from '../personal/codec/envelope.js'
 import type { Gap } from '../read/batch.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
+import { beforeRead } from '../read/current.js'
 import { eventRequest, selectionOf } from '../read/event-request.js'
 import { MissedEvents } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
@@ -43,13 +44,28 @@ export interface FollowedBatch<E extends EventType> {
   readonly live: boolean
 }
 
-/** Resolves `'now'` to the current head. The result is a promise if a server has to be asked. */
+/** The parts of a store that find out where `'now'` is. */
+export interface StartContext {
+  readonly session: Session
+  readonly order: {
+    run<T>(work: (slot: { position(): Promise<number> }) => Promise<T>): Promise<T>
+  }
+}
+
+/** Resolves `'now'` to the current head. The result is a promise if a server or a journal has to be asked. */
 export function resolveStart(
-  { native }: Session,
+  { session, order }: StartContext,
   start: FollowStart | 'now',
 ): FollowStart | Promise<number> {
   if (start !== 'now') return start
-  const asked = native.askNewest?.()
+  const { native } = session
+  // The store's later appends are held back meanwhile, so that they come after the start.
+  const asked = session.catchesUpToRead
+    ? order.run(async (slot) => {
+        await beforeRead(session)
+        return slot.position()
+      })
+    : native.askNewest?.()
   // The caller may fail for another reason before it awaits this.
   asked?.catch(() => {})
   return asked ?? native.newest()
@@ -81,7 +97,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   #checkpoint: number | Checkpoint
   /** The inclusive start, if there is one. The first read checks it against the log. */
   #first: InclusiveStart | undefined
-  /** The pending request for a server's head, if the follower starts at `'now'`. */
+  /** The pending request for the head of a server or a cluster, if the follower starts at `'now'`. */
   #starting: Promise<number> | undefined
   /**
    * The position after the last delivered batch, which becomes current when the next is requested. With a server it is

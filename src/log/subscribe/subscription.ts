@@ -19,6 +19,7 @@ import type {
 import { formatFilters, formatForInspect, type InspectArguments } from '../read/inspection.js'
 import type { Session } from '../read/session.js'
 import { publishBegin } from './changes.js'
+import type { StartContext } from './follower.js'
 import { checkpointBefore, type FollowedBatch, Follower, resolveStart } from './follower.js'
 import { followedFilters, subscribeOptions } from './options.js'
 
@@ -43,16 +44,17 @@ export const eventsMissed = (): Error =>
   coded('ERR_HISTORY_HIDDEN', EVENTS_MISSED, { entity: '', version: -1 })
 
 export function subscribe<E extends EventType>(
-  session: Session,
+  context: StartContext,
   match: unknown,
   options: unknown,
   idleEvents = IDLE_EVENTS,
 ): Subscription<E> {
+  const { session } = context
   const given = session.onStored(followedFilters(match, 'filter'), 'filter')
   const filters = session.personal?.blind(given, 'filter', 'waits') ?? given
   const { start, partial, signal } = subscribeOptions(options)
   session.refuseIfClosed()
-  const present = resolveStart(session, start)
+  const present = resolveStart(context, start)
   const follower = new Follower<E>(session, filters, present, signal)
   return new LogSubscription(
     follower,

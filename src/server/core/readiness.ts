@@ -22,7 +22,7 @@ export const NODE_PROBLEMS: readonly NodeProblem['reason'][] = [
 
 /**
  * Returns why a node is not following its journal, and whether clients should avoid it (`isStuck`). An unreachable journal does
- * not make a node stuck: it affects all nodes at once, and removing them all would stop reads too. A store whose bucket was
+ * not make a node stuck: it affects all nodes at once, and removing them all would help no caller. A store whose bucket was
  * taken over by another is stuck, and has a `conflict`: it refuses writes, and its reads are out of date.
  */
 export async function troubleOf(store: Store): Promise<{

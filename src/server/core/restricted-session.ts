@@ -46,6 +46,7 @@ export class RestrictedSession extends Session {
     this.deletions = deletions
     this.health = whole.health
     this.catchUp = whole.catchUp
+    this.isServed = true
   }
 
   /** The whole store's session keeps the shared conversions up to date. */

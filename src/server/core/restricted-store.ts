@@ -191,7 +191,7 @@ function restrictedWriter(store: StoreContext, session: RestrictedSession): Writ
     [JOIN_LOCK, (key, call) => whole.call(JOIN_LOCK, ownKey(restriction, key), call)],
     [SYNC, (_, call) => whole.call(SYNC, undefined, call)],
     [CONFIRM, (position, call) => whole.call(CONFIRM, position, call).catch(withoutDetails)],
-    [CATCH_UP, (_, call) => whole.call(CATCH_UP, undefined, call)],
+    [CATCH_UP, (purpose, call) => whole.call(CATCH_UP, purpose as 'read' | undefined, call)],
     [READ_BINDING, bindingTo],
     [CHECK_ERASURE, (erasure) => checkErasure(whole, restriction, erasure)],
     [

@@ -1,9 +1,9 @@
 // Session consistency on a cluster node. A load balancer may send a caller to any node, and the caller must not read older
 // state than it has already written or seen.
 //
-// A read first catches up with the journal, which needs nothing from the caller. A node that cannot follow its journal reads
-// its own copy, unless the caller proves that it has seen more, with a position or with the session token of an earlier
-// response.
+// A read first catches up with the journal, which needs nothing from the caller. If that fails, so does the read. A node with
+// `reads: 'local'` then reads its own copy instead, unless the caller proves that it has seen more, with a position or with the
+// session token of an earlier response.
 
 import { describe } from '../../base/describe.js'
 import { invalidArgument } from '../../base/errors.js'
@@ -80,6 +80,7 @@ export class SessionReads {
 
   /** Resolves once this node has applied everything that is in the journal now, or with the problem that prevents it. */
   catchUp(): Promise<Reason | undefined> {
+    if (this.#context.session.health.hasCurrentReads) return this.#catchUpOrFail()
     this.#next ??= this.#present.then(() => {
       this.#next = undefined
       const round = this.#round()
@@ -87,6 +88,13 @@ export class SessionReads {
       return round
     })
     return this.#next
+  }
+
+  async #catchUpOrFail(): Promise<undefined> {
+    const { session } = this.#context
+    await session.catchUp?.('read')
+    // A reader of a shared directory updates its counts with this.
+    if (!session.native.catchUpNow()) await session.native.head()
   }
 
   async #round(): Promise<Reason | undefined> {
@@ -99,7 +107,7 @@ export class SessionReads {
       if (reason !== undefined) break
       // A healthy node that cannot catch up in time is far behind. Fail, so that the client tries another one.
       if (outcome !== undefined) throw outcome.error
-      caughtUp ??= Promise.resolve(session.catchUp?.()).then(
+      caughtUp ??= Promise.resolve(session.catchUp?.('read')).then(
         () => ({}),
         (error: unknown) => ({ error }),
       )

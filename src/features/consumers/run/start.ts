@@ -8,7 +8,7 @@ import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import { checkpointAt } from '../../../log/read/by-position.js'
 import type { Session } from '../../../log/read/session.js'
-import { readHead, readVersionWith } from '../../../log/read/single-events.js'
+import { readHead, readLastVersion } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { SAVE_CONSUMER } from '../calls.js'
@@ -55,7 +55,7 @@ export function resetsOf(consumer: string): string {
 
 /** Counts a consumer's resets with `again`, including those whose events have expired or were deleted. */
 export async function generationOf(session: Session, consumer: string): Promise<number> {
-  return (await readVersionWith(session, resetsOf(consumer), { hidden: true })) + 1
+  return (await readLastVersion(session, resetsOf(consumer))) + 1
 }
 
 /**
