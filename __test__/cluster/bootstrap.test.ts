@@ -253,7 +253,7 @@ test.each([
   expect(await store.meta.get('kept')).toBe('Value')
 })
 
-test('a node that is damaged opens for reading, and says so', async () => {
+test('a node that is damaged opens for local reads, and says so', async () => {
   const [journal, folder] = [new MemoryJournal(), temporaryFolder()]
   const child = await childNode(journal.way(), { folder, options: { durability: 'sync' } })
   await child.run(
@@ -264,7 +264,13 @@ test('a node that is damaged opens for reading, and says so', async () => {
   const path = join(segments, filesWith(segments, 'First')[0] as string)
   const bytes = readFileSync(path)
   writeFileSync(path, bytes.fill(0x55, bytes.indexOf('First'), bytes.indexOf('First') + 3))
-  const { store } = await nodeOf(journal, { folder })
+  const { store: current } = await nodeOf(journal, { folder })
+  await expect(current.event(1)).rejects.toMatchObject({
+    code: 'ERR_JOURNAL',
+    message: expect.stringMatching(/is damaged.*reads: 'local'/),
+  })
+  await current.close()
+  const { store } = await nodeOf(journal, { folder, reads: 'local' })
   await eventually(async () => expect(await problemOf(store)).toMatchObject({ reason: 'local' }))
   expect(await store.event(1)).toMatchObject({ payload: 'Second' })
   await expect(store.append(EVENT)).rejects.toMatchObject({ code: 'ERR_READ_ONLY' })

@@ -99,7 +99,7 @@ test('it does so too if the snapshot gets into the journal just before the tombs
 
 test('a snapshot that gets there just after the tombstone is not saved', async () => {
   const { a, b } = await withEvents()
-  const releaseJournal = hold(a.way)
+  const releaseJournal = hold(a.way, ['put'])
   const commit = vi.spyOn(embeddedContextOf(a.store).state, 'commit')
   const call = vi.spyOn(embeddedContextOf(a.store).writer, 'call')
   await a.store.load(count, 'e')

@@ -53,10 +53,12 @@ describe('after a failover to a node that is behind, a client waits for', () => 
   })
 })
 
-test('without the journal, reads go on at a node that has all that the client has seen', {
+test('without the journal, local reads go on at a node that has all that the client has seen', {
   tags: 'slow',
 }, async () => {
-  const { a, b, client, loseFirst } = await clientOfTwo()
+  const { a, b, client, loseFirst } = await clientOfTwo((journal) =>
+    servedNode(journal, { reads: 'local' }),
+  )
   await client.append(EVENT)
   await b.store.sync()
   for (const { way } of [a, b]) way.isCut = true

@@ -31,6 +31,7 @@ allowWarnings(...OUTAGE_WARNINGS)
 
 const AWAY = { code: 'ERR_JOURNAL', reason: 'away', retryable: true }
 const SHORT = { journalTimeoutMs: 500 }
+const LOCAL = { reads: 'local' } as const
 
 describe('while the journal is away', () => {
   test('the item under way is unknown, what waits behind it is not written, and reads go on', async () => {
@@ -133,13 +134,13 @@ describe('while the journal is away', () => {
     },
   )
 
-  test('a node opens and reads, but an empty directory stays empty', async () => {
+  test('a node opens and reads locally, but an empty directory stays empty', async () => {
     const journal = new MemoryJournal()
     const { store, way, folder } = await nodeOf(journal)
     await store.append(EVENT)
     await store.close()
     way.isCut = true
-    const again = await nodeOf(journal, { way, folder, ...SHORT })
+    const again = await nodeOf(journal, { way, folder, ...SHORT, ...LOCAL })
     expect(await again.store.all().count()).toBe(1)
     const empty = temporaryFolder()
     await expect(nodeOf(journal, { way, folder: empty, ...SHORT })).rejects.toMatchObject(AWAY)
@@ -148,9 +149,9 @@ describe('while the journal is away', () => {
     await eventually(() => again.store.append(EVENT))
   })
 
-  test('a node is backed up, exported and verified', async () => {
+  test('a node with local reads is backed up, exported and verified', async () => {
     const journal = new MemoryJournal()
-    const { store, way } = await nodeOf(journal, SHORT)
+    const { store, way } = await nodeOf(journal, { ...SHORT, ...LOCAL })
     await eventually(() => store.append({ ...EVENT, id: '00000000-0000-4000-8000-000000000000' }))
     way.isCut = true
     const folder = temporaryFolder()
@@ -184,7 +185,7 @@ describe('while the journal is away', () => {
   ])('%s gives its state, although that cannot be saved', async (_, stateOf) => {
     const { store, way } = await nodeOf(new MemoryJournal(), { journalTimeoutMs: 600_000 })
     await store.append(Array(20).fill(EVENT))
-    const release = hold(way)
+    const release = hold(way, ['put'])
     try {
       for (const _ of [1, 2])
         expect(await Promise.race([stateOf(store), sleep(8000, 'it waits', { ref: false })])).toBe(
@@ -290,17 +291,17 @@ describe('a large change', () => {
   })
 })
 
-describe('a node stops, names the item and still reads', () => {
+describe('a node stops, names the item and still reads locally', () => {
   test.each([false, true])(
     'when the journal has lost its end (reopened: %s)',
     async (isReopened) => {
       const journal = new MemoryJournal()
-      let { store, folder } = await nodeOf(journal)
+      let { store, folder } = await nodeOf(journal, LOCAL)
       const kept = journal.last
       for (const _ of [1, 2]) await store.append(EVENT)
       if (isReopened) await store.close()
       journal.items.splice(kept)
-      if (isReopened) store = (await nodeOf(journal, { folder })).store
+      if (isReopened) store = (await nodeOf(journal, { folder, ...LOCAL })).store
       await expect(store.append(EVENT)).rejects.toMatchObject({
         reason: 'shortened',
         item: kept + 1,
@@ -332,7 +333,7 @@ describe('a node stops, names the item and still reads', () => {
   test.each([false, true])(
     'when another node has put an item in the place of its last one (a stray message follows: %s)',
     async (strays) => {
-      const { journal, a, b } = await twoNodes()
+      const { journal, a, b } = await twoNodes(LOCAL)
       await b.store.close()
       await a.store.append(EVENT)
       const release = hold(a.way)
@@ -352,7 +353,10 @@ describe('a node stops, names the item and still reads', () => {
     ['changed', 'damaged', (item: Buffer) => item.fill(0x55, item.length - 9, item.length - 6)],
   ])('as %s at an item that is %s', async (reason, _, change) => {
     const journal = new MemoryJournal()
-    const [a, b] = [await nodeOf(journal), await nodeOf(journal, { way: deafWay(journal) })]
+    const [a, b] = [
+      await nodeOf(journal),
+      await nodeOf(journal, { way: deafWay(journal), ...LOCAL }),
+    ]
     const release = hold(b.way)
     for (const _ of [1, 2]) await a.store.append(EVENT)
     const { n, item } = journal.items.pop() as JournalItem

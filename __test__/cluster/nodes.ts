@@ -42,9 +42,9 @@ export async function linkedNode(journal: MemoryJournal, options: NodeOptions = 
 }
 
 /** Like `linkedNode`, with the server in the thread of the test, which saves starting one. */
-export async function servedNode(journal: MemoryJournal) {
+export async function servedNode(journal: MemoryJournal, options: NodeOptions = {}) {
   const proxy = await relayTo(undefined)
-  const node = await nodeOf(journal, { link: { url: proxy.url, token: TOKENS.admin } })
+  const node = await nodeOf(journal, { link: { url: proxy.url, token: TOKENS.admin }, ...options })
   proxy.target = (await served({ store: node.store, host: '127.0.0.1', tokens: tokensFile() })).port
   return { ...node, proxy }
 }

@@ -61,7 +61,7 @@ test.each(Object.entries(FORGERIES))('a node stops at an item that %s', async (w
   // The item that follows b's last one gets another MAC, or none.
   const [{ n, item } = expect.fail()] = journal.items.splice(before)
   journal.items.push({ n, item: forged(decodeItem(item, keysOf(keys)) as Item) })
-  const { store } = await nodeOf(journal, { ...SIGNING, folder: b.folder })
+  const { store } = await nodeOf(journal, { ...SIGNING, folder: b.folder, reads: 'local' })
   const error = await rejected(() => store.append(EVENT), 'ERR_JOURNAL', {
     reason: 'changed',
     item: n,

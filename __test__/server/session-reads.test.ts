@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto'
 import { text } from 'node:stream/consumers'
 import { expect, test, vi } from 'vitest'
-import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, hold, nodeOf, problemOf } from '../cluster/nodes.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -12,10 +11,10 @@ import { eventually, FOLLOW, objectsIn, PLACED, positionsIn, served } from './se
 allowWarnings(...OUTAGE_WARNINGS)
 
 /** The second node learns of entries only when it asks for them. */
-async function twoServers() {
+async function twoServers(reads?: 'local') {
   const journal = new MemoryJournal()
   const first = await nodeOf(journal)
-  const { store, way } = await nodeOf(journal, { way: deafWay(journal) })
+  const { store, way } = await nodeOf(journal, { way: deafWay(journal), reads })
   const [one, two] = [
     await served({ store: first.store }),
     await served({ store, limits: { heartbeatMs: 100 } }),
@@ -69,22 +68,20 @@ test('every read at one node has what another has acknowledged', async () => {
 
 test('reads that wait together share their round trips', async () => {
   const { two, way } = await twoServers()
-  const catchUp = vi.spyOn(
-    contextOf(two.store, '').session as { catchUp(): Promise<void> },
-    'catchUp',
-  )
   const release = hold(way)
+  const last = vi.spyOn(way, 'last')
   const reads = Array.from({ length: 30 }, () => two.call('/events'))
   await eventually(async () => expect(await two.metric('requests_under_way')).toBe(30))
   release()
   await Promise.all(reads)
-  expect(catchUp.mock.calls.length).toBeLessThanOrEqual(2)
+  // The node's periodic check may ask too.
+  expect(last.mock.calls.length).toBeLessThanOrEqual(4)
 })
 
-test('a node that is cut off reads on, but not for a caller that has seen more', {
+test('a node with local reads that is cut off reads on, but not for a caller that has seen more', {
   tags: 'slow',
 }, async () => {
-  const { one, two, way, cutOff } = await twoServers()
+  const { one, two, way, cutOff } = await twoServers('local')
   const tokenOf = async (path: string, body?: object) => ({
     'tetralog-session': String((await one.call(path, { body })).headers['tetralog-session']),
   })
@@ -127,7 +124,7 @@ test('a node that is cut off reads on, but not for a caller that has seen more',
 })
 
 test('the same holds for gRPC', { tags: 'slow' }, async () => {
-  const { one, two, cutOff, grpc } = await twoServers()
+  const { one, two, cutOff, grpc } = await twoServers('local')
   const stream_id = randomUUID()
   await grpc[0].call('Append', appending(stream_id, [proposed()]))
   await cutOff()
@@ -149,6 +146,16 @@ test('the same holds for gRPC', { tags: 'slow' }, async () => {
     await grpc[1].follow('SubscribeAll', { from_position: 2 }).ended,
     await grpc[1].follow('SubscribeStream', { stream_id, from_version: 2 }).ended,
   ]).toEqual(Array(6).fill('UNAVAILABLE'))
+})
+
+test('by default, a node that is cut off refuses reads', { tags: 'slow' }, async () => {
+  const { store, way } = await nodeOf(new MemoryJournal(), { journalTimeoutMs: 100 })
+  const { call, port } = await served({ store })
+  const grpc = clientOf(`http://127.0.0.1:${port}`)
+  way.isCut = true
+  expect((await call('/events')).json).toMatchObject({ status: 503, code: 'ERR_JOURNAL' })
+  expect(await statusOf(grpc.call('ListStreams'))).toBe('UNAVAILABLE')
+  way.isCut = false
 })
 
 test('a store that is no node has no sessions', async () => {

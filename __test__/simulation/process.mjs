@@ -213,11 +213,12 @@ export async function simulate(given, journal) {
         'sync',
         despiteOutages(() => store.sync()),
       )
-      for (let left = await followers?.catchUp(tracked); left !== undefined;) {
-        const again = sleep(100).then(() => followers.catchUp(tracked))
+      const remaining = () => despiteOutages(() => followers?.catchUp(tracked))
+      for (let left = await remaining(); left !== undefined;) {
+        const again = sleep(100).then(remaining)
         left = await tracked(`waiting for ${left}`, again)
       }
-      if (table) await tracked('the table', table.checkTable())
+      if (table) await tracked('the table', despiteOutages(table.checkTable))
     },
 
     /** Rules work in the background. What they hid after the last compaction would still be in the files. */

@@ -37,6 +37,7 @@ const EXPECTED = ['ERR_JOURNAL', 'ERR_WRONG_EXPECTED_VERSION', 'ERR_UNREACHABLE'
 /** Callers pause for up to this long, so that servers and nodes fit on two cores. */
 const PAUSE_MS = 80
 
+let directory = ''
 let store: Store
 let consumer: Consumer | undefined
 let callers: Promise<void>[] = []
@@ -83,6 +84,7 @@ const orders = {
   /** Gives the port at which it serves. */
   async open(path: string, address: Address, tokens: string, link?: NodeLink): Promise<number> {
     const journal = 'servers' in address ? natsJournal(address) : postgresJournal(address)
+    directory = path
     store = await Store.open(path, { journal, ...(link && { link }) })
     return Number(new URL((await store.serve({ host: '127.0.0.1', port: 0, tokens })).url).port)
   },
@@ -143,7 +145,9 @@ const orders = {
     ),
 
   async copy() {
-    const events = (await store.all().toArray()).map((event) => {
+    // The files are read directly, because the node may have stopped following its journal.
+    await using files = await Store.open(directory, { readOnly: true })
+    const events = (await files.all().toArray()).map((event) => {
       const { position, version, entity, fact, id, recordedAtUs } = event
       const link = Buffer.from(event.link).toString('hex')
       const payload = (event.payload ?? {}) as Payload
