@@ -356,7 +356,7 @@ test('with several nodes it reads its own writes, fails over, and decides nothin
   const journal = new MemoryJournal()
   const [a, b] = [
     await nodeOf(journal),
-    await nodeOf(journal, { way: deafWay(journal), journalTimeoutMs: 1000 }),
+    await nodeOf(journal, { way: deafWay(journal), journalTimeoutMs: 1000, reads: 'local' }),
   ]
   const [first, second] = [await served({ store: a.store }), await served({ store: b.store })]
   const client = connect([first.url, second.url])

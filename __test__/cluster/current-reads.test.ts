@@ -11,7 +11,7 @@ import { rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { connected } from '../rpc/processes.js'
-import { bearer, eventually, served } from '../server/servers.js'
+import { bearer, eventually } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
 import { deafWay, EVENT, failureOf, gate, hold, nodeOf, problemOf } from './nodes.js'
 
@@ -154,7 +154,9 @@ async function writerAndReader(options: StoreOptions = {}, common: StoreOptions 
   const node = await nodeOf(journal, { way: deafWay(journal), ...common, ...options })
   const cutOff = async (): Promise<void> => {
     node.way.isCut = true
-    await eventually(async () => expect(await problemOf(node.store)).toBeDefined())
+    await eventually(() =>
+      expect(contextOf(node.store, 'test').session.health.problem).toBeDefined(),
+    )
   }
   return { ...node, journal, writer, cutOff }
 }
@@ -206,7 +208,8 @@ describe.each(Object.entries(WAYS))('%s', { tags: ['slow'] }, (_, { options, ent
     const all = await Array.fromAsync(reads())
     await eventually(() => reader.sync())
     await cutOff()
-    for (const [title, sees] of all) expect(await sees(), title).toBe(true)
+    for (const [title, sees] of all)
+      expect([title, await sees().catch(String)]).toEqual([title, true])
   })
 })
 
@@ -253,7 +256,7 @@ test('reads go on while the journal refuses only writes', async () => {
 
 test('commands and followers ask the journal nothing more, and a client makes no further call', async () => {
   const { store, way } = await writerAndReader()
-  const { url, token } = await served({ store })
+  const { url, token } = await store.serve({ port: 0 })
   const client = await connected(url, { token })
   await using projection = store.project(COUNT, {})
   const last = vi.spyOn(way, 'last')

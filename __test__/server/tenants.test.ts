@@ -247,7 +247,7 @@ describe('deletions', () => {
     tags: 'slow',
   }, async () => {
     allowWarnings(...OUTAGE_WARNINGS)
-    const { store, way } = await nodeOf(new MemoryJournal())
+    const { store, way } = await nodeOf(new MemoryJournal(), { reads: 'local' })
     const { get } = await serverOf(store)
     await store.append([PAID, { ...PAID, entity: 'rival/1' }])
     const tokenNow = async () => (await get(ACME, '/events')).headers['tetralog-session']

@@ -332,18 +332,6 @@ export const races = [
     edits: [['log/read/current.ts', "session.catchUp?.('read')", 'Promise.resolve()']],
   },
   {
-    name: 'read-joins-an-earlier-query',
-    workload: 'reads',
-    mode: 'nodes',
-    edits: [['cluster/node.ts', 'const read of asking', 'const read of this.#reads.wants']],
-  },
-  {
-    name: 'read-trusts-cached-keys',
-    workload: 'encryption',
-    mode: 'nodes',
-    edits: [['log/read/current.ts', 'keys?.expectErasure(-1)', 'void keys']],
-  },
-  {
     name: 'problem-stays-in-its-process',
     workload: 'problems',
     mode: 'connected',

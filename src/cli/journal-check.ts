@@ -23,7 +23,7 @@ import { DAMAGED, FAILED, type Invocation, UsageError } from './command.js'
 import { type JOURNAL, journalWords, requiredJournal, withJournalAdvice } from './journals.js'
 import { KEYS, readKeys } from './keys.js'
 import { SERVER } from './servers.js'
-import { type STORE, withReader } from './stores.js'
+import { type STORE, withOwnCopy } from './stores.js'
 import { counted } from './terminal.js'
 import { shellWord } from './text.js'
 
@@ -159,7 +159,7 @@ function readCopy(call: CheckCall, name: string): Promise<CopyStatus> {
   const others = isServerUrl(name) ? KEYS : SERVER
   const values = Object.fromEntries(Object.entries(call.values).filter(([one]) => !(one in others)))
   const own = { ...call, args: [name], values }
-  return withReader(own, async (store) => {
+  return withOwnCopy(own, async (store) => {
     const appliedIndex = await savedIndexOf(store)
     if (appliedIndex === undefined) throw new Error('it is not a cluster node or a backup of one')
     const node = await runningNode(store)

@@ -59,6 +59,8 @@ export async function logStore(store: Store, logger: Logger): Promise<() => Prom
 
 function deletionCheck(store: Store, logger: Logger): () => Promise<void> {
   const { session } = contextOf(store, 'deletions')
+  // Nothing else reads through this store, and the log must not depend on a node's journal.
+  session.readsOwnCopy = true
   let known: { readonly epoch: number; readonly ids: ReadonlySet<string> } | undefined
   return async () => {
     if (!logger.isEnabled('info')) return

@@ -70,6 +70,14 @@ async function openDatabase(
   return storeOf(await openWithoutDirectory({ ...options, schemas }, () => undefined))
 }
 
+/** Like `withReader()`, for a command that inspects one copy. It works even if that is a node without its journal. */
+export function withOwnCopy<T>(call: Parameters<typeof withReader>[0], work: Work<T>): Promise<T> {
+  return withReader(call, (store) => {
+    contextOf(store, 'verify').session.readsOwnCopy = true
+    return work(store)
+  })
+}
+
 /**
  * Runs `work` on a writable store. If another process is the writer, changes go through it. The store must exist, unless
  * `create` is set.

@@ -41,7 +41,9 @@ export async function listen(
     settings,
   )
   const conditions = new Conditions()
-  const watches = [contextOf(store, 'serve').session.health.conditions.include(conditions)]
+  const { session } = contextOf(store, 'serve')
+  session.readsOwnCopy = true
+  const watches = [session.health.conditions.include(conditions)]
   let port: Port | undefined
   let closing: Promise<void> | undefined
   const close = (): Promise<void> => {

@@ -13,7 +13,7 @@ import { command, DAMAGED, type Invocation, type Options, OUTPUT, UsageError } f
 import { check, withJournal } from '../journal-check.js'
 import { JOURNAL, journalWords, requiredJournal, unusedNameProblem } from '../journals.js'
 import { readKeys } from '../keys.js'
-import { STORE, withReader } from '../stores.js'
+import { STORE, withOwnCopy } from '../stores.js'
 import { counted, type Terminal } from '../terminal.js'
 import { shellWord } from '../text.js'
 
@@ -102,7 +102,7 @@ backup, and only preview their effect without --yes. A default vault goes along 
 function statusOf(
   call: JournalCall,
 ): Promise<{ events: number; item: number | undefined; running: boolean }> {
-  return withReader(call, async (store) => ({
+  return withOwnCopy(call, async (store) => ({
     events: (await store.head()) + 1,
     item: (await savedIndexOf(store))?.n,
     running: (await runningNode(store)) !== undefined,
@@ -124,7 +124,7 @@ const confirmationHint = (isRunning: boolean): string =>
 /** Every node of a new journal is made from this copy, so all its bytes are verified. */
 async function refuseDamaged(call: JournalCall, directory: string): Promise<void> {
   const { signal, terminal } = call
-  const { ok, damage } = await withReader(call, (store) =>
+  const { ok, damage } = await withOwnCopy(call, (store) =>
     store.verify({ signal, onProgress: terminal.progress }),
   )
   if (ok) return
@@ -135,7 +135,7 @@ async function refuseDamaged(call: JournalCall, directory: string): Promise<void
 
 /** Returns the directory of the store's default vault, if it uses one. */
 const defaultVaultIn = (call: JournalCall, name: string): Promise<string | undefined> =>
-  withReader(call, (store) =>
+  withOwnCopy(call, (store) =>
     withDefaultVault(contextOf(store, 'stats'), `'tetralog ${name}'`, async ({ path }) => path),
   )
 

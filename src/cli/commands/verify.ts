@@ -10,7 +10,7 @@ import { bucketOf, withBucketFlags } from '../buckets.js'
 import { command, DAMAGED, type Invocation, OUTPUT } from '../command.js'
 import { causeOf } from '../flag-names.js'
 import { integrityOf, readSince, SINCE, withKeyAdvice } from '../keys.js'
-import { STORE, withReader } from '../stores.js'
+import { STORE, withOwnCopy } from '../stores.js'
 import { counted, eventsOfEntities, grouped, type Terminal } from '../terminal.js'
 import { vaultNote } from '../vault-note.js'
 
@@ -48,7 +48,7 @@ has).`,
     const { entity } = values
     const since = await readSince(values)
     terminal.stopWhenOutputCloses()
-    const result = await withReader(call, async (store) => {
+    const result = await withOwnCopy(call, async (store) => {
       const report = await store.verify({ entity, since, signal, onProgress: terminal.progress })
       const bucket = report.ok && entity === undefined ? await checkBucket(call, store) : undefined
       return { report, bucket, note: report.ok ? await vaultNote(store, entity) : undefined }

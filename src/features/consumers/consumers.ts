@@ -83,7 +83,10 @@ export function consumersOf(context: StoreContext): Consumers {
     parked(given, options) {
       const [name, selection] = [consumerName(given), parkedOptions(options)]
       return new Listing(session, `what '${name}' has parked`, async function* () {
-        await writer().call(FLUSH_CONSUMER, name)
+        // Without its journal, a node with local reads lists what was last saved.
+        const { node, problem, hasCurrentReads } = session.health
+        if (node === undefined || problem === undefined || hasCurrentReads)
+          await writer().call(FLUSH_CONSUMER, name)
         const record = await knownRecord(state, name)
         for await (const page of listParked(context, name, record, selection))
           yield Promise.all((await withRevealedErrors(name, page)).map(readable))

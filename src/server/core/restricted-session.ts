@@ -46,7 +46,7 @@ export class RestrictedSession extends Session {
     this.deletions = deletions
     this.health = whole.health
     this.catchUp = whole.catchUp
-    this.isServed = true
+    this.readsOwnCopy = true
   }
 
   /** The whole store's session keeps the shared conversions up to date. */
