@@ -6,6 +6,7 @@ import { journalWords } from '../../src/cli/journals.js'
 import { decodeItem, type Item } from '../../src/cluster/items.js'
 import { shown, tetralog } from '../helpers/command.js'
 import { eventsOf, openStore } from '../helpers/stores.js'
+import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { journalOnFiles } from './journal-on-files.js'
 import { eventually, served } from './servers.js'
 
@@ -74,6 +75,18 @@ test('check names the first item that is missing or changed', async () => {
   expect(await check()).toMatchObject(found('changed', large + 1))
   remove((n) => n === 3)
   expect(await check()).toMatchObject(found('missing', 3))
+})
+
+test('check reads a served node that no longer follows its journal', async () => {
+  allowWarnings(...OUTAGE_WARNINGS)
+  const { check, open, large, remove } = await cluster()
+  const far = await open('far')
+  const { url } = await served({ store: far })
+  remove((n) => n >= large)
+  await eventually(async () =>
+    expect((await far.stats()).cluster?.problem?.reason).toBe('shortened'),
+  )
+  expect(await check(url)).toMatchObject({ code: 3, copies: [{ running: true, events: 4 }] })
 })
 
 test('check sees a log that is further than its saved place, and a node that runs', async () => {
