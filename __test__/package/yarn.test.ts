@@ -52,7 +52,7 @@ describe.each([
     }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
     copyFileSync(`${root}__test__/package/yarn-service.mjs`, join(folder, 'service.mjs'))
-    const journal = `${root}dist/examples/shop/directory-journal.js`
+    const journal = `${root}dist/examples/custom-journal/directory-journal.js`
     copyFileSync(journal, join(folder, 'directory-journal.mjs'))
     const file = await pack()
     await yarn('add', `tetralog@${isPublished ? await withoutAddons(file) : file}`, ...PEERS)

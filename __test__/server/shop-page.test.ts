@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { hasPostgres } from '../helpers/journal-servers.js'
 import { hasChromium, launchChromium } from './browser.js'
 
 const LONG_MS = 120_000
@@ -105,22 +106,25 @@ describe.skipIf(!hasChromium)("the shop's page (needs chromium on PATH)", () => 
     expect(errors).toEqual([])
   })
 
-  test('it turns to the other nodes while the one that served it is away', async () => {
-    const { page, errors, started } = await openShop('cluster.js')
-    await submit(page, 'delivery', { item: 'pear' })
-    await expectRows(page, 'pear', 'pear 10')
+  test.runIf(hasPostgres)(
+    'it turns to the other nodes while the one that served it is away',
+    async () => {
+      const { page, errors, started } = await openShop('cluster.js')
+      await submit(page, 'delivery', { item: 'pear' })
+      await expectRows(page, 'pear', 'pear 10')
 
-    // The node is soon started again, so the browser is kept from reaching its two ports.
-    const port = Number(new URL(page.url()).port)
-    await page.route(
-      (url) => [port, port + 100].includes(Number(url.port)),
-      (route) => route.abort(),
-    )
-    const line = (await started(3)).find((one) => one.startsWith('Node 1 '))
-    process.kill(Number(/pid (\d+)/.exec(line ?? '')?.[1]), 'SIGKILL')
-    await submit(page, 'order', { customer: 'bob', item: 'pear', quantity: '3' })
-    await expectRows(page, 'bob', 'bob 3 × pear confirmed Pay')
-    await expectRows(page, 'pear', 'pear 7')
-    expect(errors).toEqual([])
-  })
+      // The node is soon started again, so the browser is kept from reaching its two ports.
+      const port = Number(new URL(page.url()).port)
+      await page.route(
+        (url) => [port, port + 100].includes(Number(url.port)),
+        (route) => route.abort(),
+      )
+      const line = (await started(3)).find((one) => one.startsWith('Node 1 '))
+      process.kill(Number(/pid (\d+)/.exec(line ?? '')?.[1]), 'SIGKILL')
+      await submit(page, 'order', { customer: 'bob', item: 'pear', quantity: '3' })
+      await expectRows(page, 'bob', 'bob 3 × pear confirmed Pay')
+      await expectRows(page, 'pear', 'pear 7')
+      expect(errors).toEqual([])
+    },
+  )
 })

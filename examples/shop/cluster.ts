@@ -1,54 +1,62 @@
-// The program behind `npm run shop:cluster`. It starts three nodes and some customers, lets you kill nodes, starts them
-// again, and checks that nothing is lost.
+// The program behind `npm run shop:cluster`. It starts PostgreSQL, three nodes and some customers, lets you kill nodes,
+// starts them again, and checks that nothing is lost.
 import { type ChildProcess, fork } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { generateKey } from 'tetralog'
 import { Customers, check } from './customers.js'
-import type { NodeSettings } from './node.js'
+import type { Sandbox } from './sandbox.js'
+import type { ShopSettings } from './service.js'
 
 const DOWN_MS = 3000
 const firstPort = Number(process.env.PORT ?? 3000) || randomInt(20_000, 30_000)
-const address = process.env.SHOP_JOURNAL || undefined
-if (address !== undefined && !/^(postgres|postgresql|nats|tls):\/\//.test(address)) {
-  console.error('SHOP_JOURNAL must begin with postgres:// or nats://. Without it, files are used.')
-  process.exit(1)
-}
 
-const folder = mkdtempSync(join(tmpdir(), 'shop-'))
+// It is detached, so ^C does not reach it.
+const sandbox = fork(new URL('sandbox.js', import.meta.url), {
+  detached: true,
+  stdio: ['pipe', 'inherit', 'inherit', 'ipc'],
+})
+sandbox.once('exit', (code) => process.exit(process.exitCode ?? code ?? 1))
+const [{ folder, connectionString }] = (await once(sandbox, 'message')) as [Sandbox]
+
 const outbox = join(folder, 'mails')
-const paths = [1, 2, 3].map((number) => join(folder, `node-${number}`))
-const keys = generateKey()
 const secret = join(folder, 'secret')
 writeFileSync(secret, generateKey(), { mode: 0o600 })
+const env = {
+  ...process.env,
+  SHOP_JOURNAL: connectionString,
+  SHOP_NAME: basename(folder),
+  SHOP_KEYS: generateKey(),
+  SHOP_OUTBOX: outbox,
+  // A node keeps its working copy of the store there.
+  TMPDIR: folder,
+}
 const nodes: ChildProcess[] = []
-const ports = paths.map((_, nth) => firstPort + nth)
-const urls = ports.map((port) => `http://127.0.0.1:${port}`)
+const ports = [0, 1, 2].map((nth) => firstPort + nth)
+const storePorts = ports.map((port) => port + 100)
+const urlOf = (port: number) => `http://127.0.0.1:${port}`
+const urls = ports.map(urlOf)
 let customers: Customers | undefined
 let isClosing = false
 
 /** Resolves when the node takes requests. Ends the program if it fails before. */
 function start(nth: number): Promise<void> {
-  const settings: NodeSettings = {
-    path: paths[nth] as string,
-    port: firstPort + nth,
-    storePort: firstPort + nth + 100,
+  const settings: ShopSettings = {
+    port: ports[nth] as number,
+    storePort: storePorts[nth] as number,
     ports,
-    storePorts: ports.map((port) => port + 100),
-    database: `${paths[nth]}.sqlite`,
+    storePorts,
     secret,
-    outbox,
-    vault: join(folder, 'vault'),
-    journal: address ?? join(folder, 'journal'),
-    name: basename(folder),
   }
-  const env = { ...process.env, SHOP_NODE: JSON.stringify(settings), SHOP_KEYS: keys }
-  const node = fork(new URL('node.js', import.meta.url), { env })
+  const node = fork(new URL('node.js', import.meta.url), {
+    env: { ...env, SHOP_NODE: JSON.stringify(settings) },
+    // Each node holds the sandbox's input open, so the database stays until the last one has ended.
+    stdio: ['ignore', 'inherit', 'inherit', 'ipc', sandbox.stdin],
+  })
   nodes[nth] = node
   return new Promise((resolve) => {
     let hasListened = false
@@ -69,7 +77,9 @@ function start(nth: number): Promise<void> {
 async function replace(nth: number): Promise<void> {
   const taken = () => customers?.orders.length ?? 0
   const before = taken()
-  console.log(`Node ${nth + 1} is gone. It is started again in ${DOWN_MS / 1000} seconds.`)
+  console.log(
+    `Node ${nth + 1} is gone. It is started again in ${DOWN_MS / 1000} seconds, with an empty disk.`,
+  )
   await setTimeout(DOWN_MS)
   if (isClosing) return
   console.log(`The shop has taken ${taken() - before} orders without node ${nth + 1}.`)
@@ -79,7 +89,7 @@ async function replace(nth: number): Promise<void> {
 
 async function report(): Promise<void> {
   const orders = [...(customers?.orders ?? [])]
-  const fault = await check(orders, paths, outbox)
+  const fault = await check(orders, urls, storePorts.map(urlOf), outbox)
   if (fault === undefined) {
     console.log(
       `Nothing is lost: each of ${orders.length} orders is on all 3 nodes, with one answer and one mail.`,
@@ -95,8 +105,8 @@ async function close(code = process.exitCode): Promise<void> {
   isClosing = true
   const running = nodes.filter((node) => node.exitCode === null && node.signalCode === null)
   await Promise.all(running.map((node) => node.kill('SIGTERM') && once(node, 'exit')))
-  rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
-  process.exit(code)
+  process.exitCode = code
+  sandbox.stdin?.end()
 }
 
 let isStopping = false
@@ -110,8 +120,8 @@ async function stop(): Promise<void> {
 }
 
 process.on('SIGINT', stop).on('SIGTERM', stop)
-console.log(`The stores and the mails are in ${folder} until the end.`)
-await Promise.all(paths.map((_, nth) => start(nth)))
+console.log(`The mails are in ${outbox} until the end.`)
+await Promise.all(ports.map((_, nth) => start(nth)))
 customers = new Customers(urls)
 console.log('Customers are ordering. Type 1, 2 or 3 and Enter to kill that node, or kill its pid.')
 console.log('Enter alone checks all orders. ^C ends.')

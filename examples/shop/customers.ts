@@ -61,27 +61,39 @@ export class Customers {
   }
 }
 
-/** Returns what is wrong with some orders in the stores and the outbox, or nothing as soon as all is there. */
+/** Returns what is wrong with some orders on the nodes and in the outbox, or nothing as soon as all is there. */
 export async function check(
   orders: readonly string[],
-  paths: readonly string[],
+  urls: readonly string[],
+  storeUrls: readonly string[],
   outbox: string,
 ): Promise<string | undefined> {
   for (const until = Date.now() + TIMEOUT_MS; ; await setTimeout(2 * PAUSE_MS)) {
     const mails = new Set(await readdir(outbox))
     let fault: string | undefined
-    for (const path of paths) fault ??= await faultIn(path, orders, mails)
+    for (const [nth, url] of urls.entries())
+      fault ??= await faultAt(url, storeUrls[nth] as string, orders, mails).catch(
+        ({ message }) => `${url} does not answer (${message})`,
+      )
     if (fault === undefined || Date.now() > until) return fault
   }
 }
 
-async function faultIn(path: string, orders: readonly string[], mails: ReadonlySet<string>) {
-  await using store = await Store.open(path, { readOnly: true })
+/** Reads a node's events with a token like the page's. */
+async function faultAt(
+  url: string,
+  storeUrl: string,
+  orders: readonly string[],
+  mails: ReadonlySet<string>,
+) {
+  const response = await fetch(`${url}/tokens`, { method: 'POST' })
+  const { token } = (await response.json()) as { token: string }
+  await using store = await Store.connect(storeUrl, { token })
   for (const id of orders) {
     const events = await store.stream(`order:${id}`).toArray()
     const facts = events.map(({ fact }) => fact).join()
     if (!/^placed,(confirmed(,cancelled|,paid(,shipped)?)?|rejected)$/.test(facts))
-      return `${path} has [${facts}] for order ${id}`
+      return `${url} has [${facts}] for order ${id}`
     const sent = events.filter((event) => mails.has(event.id)).length
     if (sent !== 1) return `order ${id} has got ${sent} mails`
   }

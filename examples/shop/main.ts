@@ -35,10 +35,14 @@ function startWorker(slot: number): void {
     storePort: storePort(slot),
     ports: [port],
     storePorts: SLOTS.map(storePort),
-    database: `${path}-orders-${slot}.sqlite`,
     secret,
   }
-  const env = { SHOP_STORE: path, SHOP_KEYS: keys, SHOP_OUTBOX: outbox }
+  const env = {
+    SHOP_STORE: path,
+    SHOP_KEYS: keys,
+    SHOP_OUTBOX: outbox,
+    SHOP_ORDERS: `${path}-orders-${slot}.sqlite`,
+  }
   const worker = cluster.fork({ ...env, SHOP_WORKER: JSON.stringify(settings) })
   let hasListened = false
   worker.once('listening', ({ address }) => {

@@ -4,12 +4,9 @@ import sqlite from 'node-sqlite3-wasm'
 import type { Store } from 'tetralog'
 import { projectInto } from 'tetralog/sql'
 import type { ShopEvent } from './events.js'
+import { idOf, type OrderList } from './orders.js'
 
-export type OrderList = Awaited<ReturnType<typeof openOrderList>>
-
-const idOf = (entity: string) => entity.slice('order:'.length)
-
-export async function openOrderList(store: Store<ShopEvent>, file: string) {
+export async function openOrderList(store: Store<ShopEvent>, file: string): Promise<OrderList> {
   // After a kill, this driver leaves its lock behind, and recovers only with a write-ahead log.
   rmSync(`${file}.lock`, { recursive: true, force: true })
   const database = new sqlite.Database(file)
@@ -56,7 +53,6 @@ export async function openOrderList(store: Store<ShopEvent>, file: string) {
   })
 
   return {
-    /** Returns the orders, oldest first. It waits for the table to catch up, so callers find their own writes. */
     async read() {
       await projection.upTo({ signal: AbortSignal.timeout(30_000) })
       return database.all('SELECT * FROM orders ORDER BY rowid')

@@ -56,3 +56,12 @@ export async function ship(store: Store<ShopEvent>, id: string, command: string)
     { id: command },
   )
 }
+
+export const idOf = (entity: string): string => entity.slice('order:'.length)
+
+/** The read model of all orders, in SQLite or PostgreSQL. */
+export interface OrderList {
+  /** Returns the orders, oldest first. It waits for the table to catch up, so callers find their own writes. */
+  read(): Promise<unknown[]>
+  close(): Promise<void>
+}

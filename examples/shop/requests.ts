@@ -4,8 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { type Projection, type Store, TetralogError, uuidFrom } from 'tetralog'
 import type { ShopEvent } from './events.js'
-import type { OrderList } from './order-list.js'
-import { type NewOrder, pay, place, Refused, ship } from './orders.js'
+import { type NewOrder, type OrderList, pay, place, Refused, ship } from './orders.js'
 import { deliver } from './stock.js'
 
 export interface Parts {
@@ -96,6 +95,8 @@ function newOrder(body: unknown): NewOrder {
     throw new BadRequest('An order needs a customer and an item.')
   }
   if (typeof address !== 'string') throw new BadRequest('The address must be a text.')
+  if (`${customer}${item}${address}`.includes('\0'))
+    throw new BadRequest('A text must not have a null character, which PostgreSQL cannot store.')
   return { customer, item, quantity: countOf(quantity), ...(address && { address }) }
 }
 

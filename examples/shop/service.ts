@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import type { Store } from 'tetralog'
 import type { ShopEvent } from './events.js'
 import { serveEvents } from './live.js'
-import { openOrderList } from './order-list.js'
+import type { OrderList } from './orders.js'
 import { pageFor } from './page.js'
 import { answer } from './requests.js'
 import { answerOrders, levels } from './stock.js'
@@ -20,8 +20,6 @@ export interface ShopSettings {
   /** These two ports of every process. A page turns to the next when one is down. */
   readonly ports: readonly number[]
   readonly storePorts: readonly number[]
-  /** The SQLite file, which no other running process may use. */
-  readonly database: string
   /** The file with the secret that signs tokens, the same for all processes. */
   readonly secret: string
 }
@@ -33,9 +31,12 @@ export interface Shop {
 
 const urlOf = (port: number): string => `http://127.0.0.1:${port}`
 
-export async function openShop(store: Store<ShopEvent>, settings: ShopSettings): Promise<Shop> {
-  const { port, storePort, ports, storePorts, database, secret } = settings
-  const orders = await openOrderList(store, database)
+export async function openShop(
+  store: Store<ShopEvent>,
+  orders: OrderList,
+  settings: ShopSettings,
+): Promise<Shop> {
+  const { port, storePort, ports, storePorts, secret } = settings
   const items = store.project(levels)
   // Each process answers a share of the orders.
   await answerOrders(store)

@@ -71,6 +71,7 @@ export const LEFT_OUT = [
       "a read-only server shows a node's backup",
       'the service answers as shown, also after a restart',
       'the shop goes on while nodes are killed',
+      'a killed shop leaves no server',
       'the shop stops at once and in order',
       'an address is only in the order lists',
     ],
