@@ -98,8 +98,9 @@ describe.each(Object.entries(CLIENTS))('%s', (who, connect) => {
       const { state } = await command(client)
       expect(state).toBe(await client.query({ fact: 'added' }).count())
     }
-    await expectCalls(() => client.load(total, ORDER), ['histories'])
-    await expectCalls(() => client.load(total, QUERY, { asOf: 5001 }), ['histories'])
+    const toLoad = who.includes('node') ? ['catchUp', 'histories'] : ['histories']
+    await expectCalls(() => client.load(total, ORDER), toLoad)
+    await expectCalls(() => client.load(total, QUERY, { asOf: 5001 }), toLoad)
   })
 
   test('needs no more with a state in its memory', async () => {
