@@ -5,9 +5,12 @@ import { join } from 'node:path'
 import { type Personal, Store } from '../../index.js'
 import { AcceptGate } from '../../src/base/loop/accept-gate.js'
 import { MemoryBudget } from '../../src/base/loop/memory-budget.js'
+import { isBehind } from '../../src/cluster/errors.js'
 import { commitLoneAppends } from '../../src/log/append/lone-appends.js'
+import type { EmbeddedContext } from '../../src/open/context.js'
 import { Share } from '../../src/rpc/share.js'
 import { RpcService } from '../../src/server/rpc-service.js'
+import { contextOf } from '../../src/store.js'
 import { withRenames } from '../helpers/renames.js'
 import { type HomeSettings, SimulatedJournal } from './journal.js'
 import { between, chance, pick } from './random.js'
@@ -101,6 +104,15 @@ export class Machine {
     for (const host of servers.keys()) listeners.delete(host)
     await Promise.all([...servers.values()].map((server) => server.close()))
     await store?.close().finally(() => vault?.close())
+  }
+
+  /** Whether its store or vault has stopped because the journal was pruned past it. */
+  get isBehind(): boolean {
+    const { store, vault } = this.process.local(opened)
+    return [store, vault].some(
+      (one) =>
+        one && isBehind((contextOf(one, 'stats') as EmbeddedContext).cluster?.node.failure ?? {}),
+    )
   }
 
   /** Call this only while the machine is down. */

@@ -50,6 +50,7 @@ export class World {
   readonly #kinds: readonly Fault[]
   readonly #calls = new Set<{ name: string; process: Process }>()
   #faultsEndAt = 0
+  #program: Program = () => {}
 
   constructor(mode: Mode, personal?: Personal) {
     this.mode = mode
@@ -63,6 +64,7 @@ export class World {
 
   /** Runs the program for a while, with faults. Resolves once those have ended, and all machines are up again. */
   async run(program: Program, ms: number): Promise<void> {
+    this.#program = program
     for (const machine of this.machines) this.#start(machine, program)
     const pauseMs = pick([400, 1000, 2500])
     for (const until = sim.now + ms * this.scale; sim.now < until;) {
@@ -81,7 +83,15 @@ export class World {
       () => pending().map(({ name }) => name),
     )
     await sleep(Math.max(this.#faultsEndAt - sim.now, 0) + (this.mode === 'embedded' ? 0 : 3000))
+    for (const machine of this.machines) await this.#restartIfBehind(machine)
     this.isCalm = true
+  }
+
+  /** A node that was frozen or cut off for longer than `keepMs` needs a restart, as a liveness probe would give it. */
+  async #restartIfBehind(machine: Machine): Promise<void> {
+    if (this.deployment.home === undefined || !machine.isBehind) return
+    this.#disturb('kill', machine, this.#program)
+    await this.until('a store does not open', () => machine.store !== undefined)
   }
 
   #start(machine: Machine, program: Program): void {
@@ -264,6 +274,7 @@ export class World {
   async checkNoProblems(): Promise<void> {
     for (const machine of this.machines) {
       for (const until = sim.now + PROBLEMS_MS; ; await sleep(500)) {
+        await this.#restartIfBehind(machine)
         const [left] = await this.check('problems', (store) => store.problems(), machine)
         if (left === undefined) break
         if (sim.now > until)
