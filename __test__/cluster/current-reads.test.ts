@@ -291,11 +291,12 @@ test("a start at 'now' skips what another node has acknowledged, but not the sto
 
 test('a subject that one node has erased is unreadable on another', async () => {
   const [journal, vaults] = [new MemoryJournal(), new MemoryJournal()]
-  const open = async () => {
-    const { store: vault } = await nodeOf(vaults, { way: deafWay(vaults) })
+  const vaultWay = deafWay(vaults)
+  const open = async (way = vaults.way()) => {
+    const { store: vault } = await nodeOf(vaults, { way })
     return (await nodeOf(journal, { way: deafWay(journal), encryption: { keys, vault } })).store
   }
-  const [one, two] = [await open(), await open()]
+  const [one, two] = [await open(), await open(vaultWay)]
   const secrets: Fold<unknown[]> = {
     initial: () => [],
     apply: (all, { erased, payload }) => (erased ? all : [...all, payload]),
@@ -309,8 +310,13 @@ test('a subject that one node has erased is unreadable on another', async () => 
     const name = `person:${nth}`
     await one.append(secretOf(name, { secret: nth }, name))
     expect(await isReadable(name)).toBe(true)
+    const release = hold(vaultWay)
     await one.erase(name)
-    expect(await isReadable(name), name).toBe(false)
+    const reading = isReadable(name)
+    // A read that trusted its cached key would have answered by now.
+    for (const _ of [1, 2, 3]) await two.head()
+    release()
+    expect(await reading, name).toBe(false)
   }
 })
 
