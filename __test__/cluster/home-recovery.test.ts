@@ -8,6 +8,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Journal, Store } from '../../index.js'
 import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { codesOf, Home, WAIT } from './homes.js'
 import { failureOf, filesWith, problemOf } from './nodes.js'
@@ -98,6 +99,33 @@ describe.runIf(hasPostgres)('a directory', () => {
       rmSync(join(folder, name), { recursive: true })
       await expect.poll(() => codesOf(other), WAIT).toEqual([])
     })
+
+  test('that is temporary and ahead stays, even once the journal is pruned past it', async () => {
+    const home = await newHome()
+    const ahead = await home.open()
+    const last = await home.last()
+    await ahead.append(event('late', { mark: 'only-here' }))
+    await loseAfter(home, last)
+    await expect.poll(() => codesOf(ahead), WAIT).toContain('COPY_SET_ASIDE')
+    shrinkTimeouts({ nodeAway: 2000 })
+    await (await home.open({ keepMs })).append(event('a'))
+    await expect.poll(async () => (await problemOf(ahead))?.reason, WAIT).toBe('behind')
+    await ahead.close()
+    expect(filesWith(home.temporary, 'only-here')).toHaveLength(1)
+  })
+
+  test('that is temporary is deleted if the journal only has an unreadable entry', async () => {
+    const home = await newHome()
+    const node = await home.open()
+    await home.database.pool.query(
+      `INSERT INTO tetralog_journal SELECT name, n + 1, hash, substring(item FOR 40)
+       FROM tetralog_journal WHERE name = 'shop' ORDER BY n DESC LIMIT 1`,
+    )
+    await expect.poll(async () => (await problemOf(node))?.reason, WAIT).toBe('changed')
+    await node.close()
+    expect(await failureOf(home.open())).toMatchObject({ code: 'ERR_JOURNAL' })
+    expect(home.nodeFolders()).toEqual([])
+  })
 
   test('of a node that was killed before it had applied anything is replaced', async () => {
     const [home, folder] = [await newHome(), temporaryFolder()]

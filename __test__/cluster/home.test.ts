@@ -10,7 +10,7 @@ import { natsJournal } from '../../src/journals/nats.js'
 import { atEnd } from '../helpers/cleanup.js'
 import { tetralog } from '../helpers/command.js'
 import { hasPooler, hasPostgres, startPooler } from '../helpers/journal-servers.js'
-import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { startServe } from '../server/serve-process.js'
 import { codesOf, Home, WAIT } from './homes.js'
@@ -327,7 +327,7 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
       const [backup, second] = [temporaryFolder(), temporaryFolder()]
       await store.backup(backup)
       await store.backup(backup)
-      const reader = await openStore(backup, { encryption, readOnly: true })
+      const reader = await Store.open(backup, { encryption, readOnly: true })
       expect(await nameOf(reader, 'ada')).toEqual({ name: 'ada' })
       await reader.close()
       expect(await tetralog(['backup', backup, second])).toMatchObject({ code: 0, stderr: '' })
@@ -343,7 +343,7 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
       await expect.poll(replica, WAIT).toEqual({ name: 'ada' })
 
       expect(await tetralog(['journal', 'leave', second, '--yes'])).toMatchObject({ code: 0 })
-      const alone = await openStore(second, { encryption })
+      await using alone = await Store.open(second, { encryption })
       await register(alone, 'bob')
       expect(await nameOf(alone, 'ada')).toEqual({ name: 'ada' })
     })
@@ -352,9 +352,17 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
       const [home, target] = [await newHome(), join(temporaryFolder(), 'backup')]
       const encryption = { keys: generateKey(), personal }
       await register(await home.open({ encryption }), 'ada')
-      const keyless = await home.open()
-      expect(await failureOf(keyless.backup(target))).toMatchObject({ argument: 'backup()' })
+      const keyless = temporaryFolder()
+      await (await home.open({ folder: keyless })).close()
+      expect(await tetralog(['backup', keyless, target])).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining("needs the store's vault"),
+      })
       expect(existsSync(target)).toBe(false)
+      // With the database at hand, no keys are needed to copy the vault.
+      expect(await tetralog(['backup', home.database.url, target])).toMatchObject({ code: 0 })
+      await using copy = await Store.open(target, { encryption, readOnly: true })
+      expect(await nameOf(copy, 'ada')).toEqual({ name: 'ada' })
       const bucket = { url: pathToFileURL(temporaryFolder()).href }
       const folder = temporaryFolder()
       expect(await failureOf(home.open({ encryption, bucket, folder }))).toMatchObject({
@@ -384,6 +392,9 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
     const info = await run('info')
     expect(JSON.parse(info.stdout)).toMatchObject({ events: 1, problems: [] })
     expect(info.stdout).not.toContain(new URL(url).password)
+    const spaced = await tetralog(['info', url.replace('@', ' x@')])
+    expect(spaced.code).toBe(1)
+    expect(spaced.stderr).not.toContain(new URL(url).password)
     expect(await run('nodes')).toMatchObject({ code: 0, stdout: '' })
     const mistyped = await run('read', '--journal-name', 'shpo')
     expect(mistyped).toMatchObject({ code: 1, stderr: expect.stringContaining('no store') })

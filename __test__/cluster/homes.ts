@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import { expect, onTestFinished, vi } from 'vitest'
-import { Store, type StoreOptions } from '../../index.js'
+import { type Personal, Store, type StoreOptions } from '../../index.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import { atEnd, stores } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
@@ -12,7 +12,7 @@ import type { Database } from './with-rows.js'
 
 export const WAIT = { timeout: 25_000, interval: 25 }
 
-export interface HomeOptions extends StoreOptions {
+export interface HomeOptions extends StoreOptions<Personal> {
   readonly folder?: string
   readonly keepMs?: number
   readonly name?: string
@@ -38,7 +38,10 @@ export class Home {
   }
 
   async open({ folder, keepMs, name, url, ...given }: HomeOptions = {}): Promise<Store> {
-    const options = { ...given, journal: this.journal({ keepMs, name, url } as HomeOptions) }
+    const options = {
+      ...given,
+      journal: this.journal({ keepMs, name, url } as HomeOptions),
+    } as never
     const store = await (folder ? Store.open(folder, options) : Store.open(options))
     stores.add(store)
     atEnd(() => store.close().catch(() => {}))

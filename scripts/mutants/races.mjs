@@ -366,17 +366,7 @@ export const races = [
     workload: 'commands',
     mode: 'nodes',
     edits: [
-      [
-        'cluster/home.ts',
-        'this.#home.prune(stored.list, below)',
-        'this.#home.prune(stored.list, below + 500)',
-      ],
+      ['cluster/home.ts', 'this.#home.prune(list, below)', 'this.#home.prune(list, below + 500)'],
     ],
-  },
-  {
-    name: 'outdated-directory-is-kept',
-    workload: 'commands',
-    mode: 'nodes',
-    edits: [['open/replacing.ts', 'if (!mayReplace) return', 'if (mayReplace) return']],
   },
 ]

@@ -7,6 +7,7 @@ import { pathToFileURL } from 'node:url'
 import { homeOf, type OwnHome } from '../base/journal-home.js'
 import { isUnavailable, unavailable, withAdvice } from '../cluster/errors.js'
 import { checkedJournal } from '../cluster/options.js'
+import { addressOf as parseAddress } from '../journals/arguments.js'
 import type { Journal } from '../types/index.js'
 import { type Options, type OptionValues, UsageError, variable } from './command.js'
 import { withFlag } from './flag-names.js'
@@ -59,6 +60,12 @@ const nameOf = (values: JournalValues) =>
   values['journal-name'] ?? (env.TETRALOG_JOURNAL_NAME || undefined)
 
 export const isDatabaseUrl = (word: string): boolean => kindOf(word) === KINDS[0]
+
+/** Returns a database's URL without its credentials and parameters. */
+export function databaseLabel(url: string): string {
+  const { hosts = [], rest = '' } = parseAddress(url) ?? {}
+  return `postgres://${hosts.join()}${rest.split('?')[0]}`
+}
 
 export const isJournalUrl = (word: string): boolean => kindOf(word) !== undefined
 

@@ -37,7 +37,7 @@ import { token } from './commands/token.js'
 import { verify } from './commands/verify.js'
 import { completionOf } from './completion.js'
 import { helpOf, overview } from './help.js'
-import { isDatabaseUrl, isJournalUrl } from './journals.js'
+import { databaseLabel, isDatabaseUrl, isJournalUrl } from './journals.js'
 import { withKeyAdvice } from './keys.js'
 import { OutputClosed, type StandardStreams, Terminal } from './terminal.js'
 import { withoutPasswords } from './text.js'
@@ -164,7 +164,7 @@ async function runCommand(
   const takesDatabase =
     command === serve || (command !== journal && 'journal-name' in command.options)
   const database = takesDatabase && isDatabaseUrl(args[0] ?? '') ? args[0] : undefined
-  if (database !== undefined) args[0] = withoutPasswords(database)
+  if (database !== undefined) args[0] = databaseLabel(database)
   if (takesDatabase && command !== serve && database === undefined && 'journal-name' in values)
     throw new UsageError(
       '--journal-name is for a database: pass its postgres:// URL as DIR, or leave the option out',

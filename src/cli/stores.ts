@@ -67,7 +67,8 @@ async function openDatabase(
   const journal = await journalAt(url, values)
   const own = { create: false, maxPayloadBytes: MAX_PAYLOAD_BYTES, signal, journal }
   const options = storeOptions({ ...own, ...given, onProgress: terminal.progress })
-  return storeOf(await openWithoutDirectory({ ...options, schemas }, () => undefined))
+  const node = options.node && { ...options.node, isCommand: true }
+  return storeOf(await openWithoutDirectory({ ...options, schemas, node }, () => undefined))
 }
 
 /** Like `withReader()`, for a command that inspects one copy. It works even if that is a node without its journal. */

@@ -1,7 +1,15 @@
 // Checks that each journal entry follows the previous one, and reassembles changes that were split into parts.
 import { parseJson } from '../base/platform.js'
 import type { Journal, JournalItem } from '../types/index.js'
-import { changed, foreignJournal, newer, pruned, refusedFirst, refusedItem } from './errors.js'
+import {
+  changed,
+  foreignJournal,
+  newer,
+  pruned,
+  refusedFirst,
+  refusedItem,
+  unreadableItem,
+} from './errors.js'
 import { type ItemKeys, isMacFault } from './item-macs.js'
 import { decodeItem, hashOf, type Item } from './items.js'
 
@@ -72,7 +80,8 @@ export function follow(
   const [item, hash] = [decodeItem(bytes, keys), hashOf(bytes)]
   if (item === 'stray') return { chain: chainAt({ ...appliedIndex, n, hash }) }
   if (item === 'newer') throw newer(journal, n)
-  if (item === 'damaged') throw changed(journal, n, 'that entry is cut off or damaged')
+  if (item === 'damaged')
+    throw unreadableItem(changed(journal, n, 'that entry is cut off or damaged'))
   if (isMacFault(item)) throw refusedItem(journal, n, item)
   if (item.journal !== appliedIndex.journal)
     throw changed(journal, n, 'that entry belongs to another journal')

@@ -179,9 +179,23 @@ export const describeMacFault = (item: number, fault: MacFault): string =>
 /** An entry has an unacceptable MAC in a journal that the node is already following. */
 export function refusedItem(journal: Journal, item: number, fault: MacFault): JournalError {
   const found = describeMacFault(item, fault)
-  if (fault === 'forged') return changed(journal, item, found)
-  return journalError('changed', `${nameOf(journal)} cannot be followed: ${found}.`, item)
+  if (fault === 'forged') return unreadableItem(changed(journal, item, found))
+  return unreadableItem(
+    journalError('changed', `${nameOf(journal)} cannot be followed: ${found}.`, item),
+  )
 }
+
+const unreadable = new WeakSet<Error>()
+
+/** Marks an error as being about the next entry alone, so that it does not count for `isAhead()`. */
+export function unreadableItem(error: JournalError): JournalError {
+  unreadable.add(error)
+  return error
+}
+
+/** Whether an error shows that the node has applied entries which the journal has lost. */
+export const isAhead = (error: Error): boolean =>
+  ['shortened', 'changed'].includes(problemOf(error).reason) && !unreadable.has(error)
 
 /**
  * The first entry that a node reads has an unacceptable MAC. Wrong keys are the likely cause, so this is usually

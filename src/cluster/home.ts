@@ -17,7 +17,7 @@ import { AHEAD_FILE, setAsideProblem } from '../log/former-copies.js'
 import type { Problem } from '../types/index.js'
 import { BaseUpload, readBase, type StoredBase } from './base.js'
 import type { AppliedIndex, KeyedJournal } from './chain.js'
-import { problemOf, unavailable } from './errors.js'
+import { isAhead, unavailable } from './errors.js'
 import type { LeaseManager } from './leases.js'
 import type { Members } from './members.js'
 import type { Node } from './node.js'
@@ -26,6 +26,7 @@ import type { Purges } from './purges.js'
 import type { Replica } from './replica.js'
 import { savedIndexIn } from './saved-index.js'
 import { type StartingPoint, startingPointOf } from './starting-point.js'
+import { FIRST_ITEM } from './timeout-journal.js'
 
 /** How often a node checks the base, at most. While there is none to start from, it checks more often. */
 const CHECK_MS = { usual: 10_000, whileMissing: 1000 } as const
@@ -35,6 +36,8 @@ const REPLAY_BYTES = 64 << 20
 const OTHERS_WAIT = 1.25
 /** Closing waits this long for a running upload, or processes that run only briefly would never finish one. */
 const CLOSING_MS = 5000
+/** How long `problems()` waits for the first look at the base. */
+const FIRST_LOOK_MS = 2000
 
 /** What a `Home` needs of its cluster. */
 export interface HomeCluster {
@@ -53,9 +56,14 @@ export class Home {
   readonly #keyed: KeyedJournal
   readonly #home: JournalHome
   readonly #task: Task
-  #checking: Promise<unknown> | undefined
-  #isMissing = false
+  readonly #mayMaintain: boolean
+  #checking: Promise<void> | undefined
+  /** Whether the database cannot fill an empty node. It is undefined until the first check. */
+  #isMissing: boolean | undefined
+  #isRenewing = false
+  #hasEnded = false
   #isMarked = false
+  #prunedBelow = 0
   /** The newest base that this node has seen, and how many bytes it had applied by then. */
   #seen: { readonly n: number; readonly bytes: number } | undefined
 
@@ -64,7 +72,9 @@ export class Home {
     context: DeletionContext,
     keyed: KeyedJournal,
     home: JournalHome,
+    mayMaintain: boolean,
   ) {
+    this.#mayMaintain = mayMaintain
     this.#cluster = cluster
     this.#context = context
     this.#keyed = keyed
@@ -83,14 +93,13 @@ export class Home {
       listedIn: context.session.health.conditions,
     })
     const step = async (): Promise<number> => {
-      this.#checking = this.#maintain()
-      await this.#checking.catch((error: unknown) => {
+      await this.#check().catch((error: unknown) => {
         // That the node cannot follow its journal is a problem of its own.
         if (cluster.node.failure === undefined) throw error
       })
-      return this.#isMissing ? Math.min(everyMs, CHECK_MS.whileMissing) : everyMs
+      return this.#isMissing === false ? everyMs : Math.min(everyMs, CHECK_MS.whileMissing)
     }
-    void this.#task.run(step, everyMs)
+    void this.#task.run(step, CHECK_MS.whileMissing)
   }
 
   /** Whether the cluster has a base. It has none if any node has a bucket, because the store may then be too large. */
@@ -102,16 +111,13 @@ export class Home {
    * Makes the first check, once the node has caught up. If the store has just started the journal, the directory is its
    * only copy, so this waits for the base.
    */
-  async start(hasStartedJournal: boolean): Promise<void> {
-    if (!this.#mayWork) return
-    if (hasStartedJournal) await this.#maintain()
-    // If this fails, the task repeats it, and reports the error.
-    else
-      await within(
-        CHECK_MS.whileMissing,
-        this.#look().catch(() => {}),
-        undefined,
-      )
+  async start(isFirstStart: boolean): Promise<void> {
+    const mayBeOnlyCopy = isFirstStart && this.isInUse && this.#cluster.node.failure === undefined
+    if (mayBeOnlyCopy && (await this.#look()).start === undefined) {
+      await this.#cluster.report()
+      await this.#checking?.catch(() => {})
+      await this.#check()
+    }
     this.#task.wake()
   }
 
@@ -119,15 +125,25 @@ export class Home {
     this.#task.stop()
     this.keepIfAhead()
     const checked = this.#checking?.catch(() => {})
-    if (checked && this.#cluster.leases.fencingTokenOf('base'))
-      await within(CLOSING_MS, checked, undefined)
+    if (checked && this.#isRenewing) await within(CLOSING_MS, checked, undefined)
+    this.#hasEnded = true
   }
 
-  problems(): Problem[] {
-    if (!this.#isMissing || !this.isInUse) return []
+  async problems(): Promise<Problem[]> {
+    const isFollowing = this.#cluster.node.failure === undefined
+    if (this.#isMissing === undefined && isFollowing)
+      await within(
+        FIRST_LOOK_MS,
+        this.#look().catch(() => {}),
+        undefined,
+      )
+    if (this.#isMissing === undefined && isFollowing) {
+      const message = 'The node has not found out yet whether the database holds the whole store.'
+      return [{ code: 'UNKNOWN', name: 'base', message }]
+    }
     const message =
       "The database does not hold the whole store yet, so a node with an empty disk cannot start, and a backup of the database is incomplete. A node is uploading its copy: keep the nodes' directories until this problem has ended."
-    return [{ code: 'BASE_MISSING', message }]
+    return this.#isMissing ? [{ code: 'BASE_MISSING', message }] : []
   }
 
   /** Marks a temporary directory that may have the only copy of acknowledged writes, so that it is not deleted. */
@@ -135,17 +151,19 @@ export class Home {
     const { node, members } = this.#cluster
     const { directory, session, shutdown, info } = this.#context
     if (!members.traits.isTemporary || directory === undefined) return
-    const reason = node.failure && problemOf(node.failure).reason
-    const isAhead = reason === 'shortened' || reason === 'changed'
-    if (isAhead === this.#isMarked) return
+    // The journal may later be pruned past the node, which hides that it was ahead. One that has never reported has no writes.
+    const mustKeep =
+      node.failure !== undefined &&
+      (this.#isMarked || (members.hasReported && isAhead(node.failure)))
+    if (mustKeep === this.#isMarked) return
     try {
-      if (isAhead) writeFileSync(join(directory, AHEAD_FILE), info.id)
-      else rmSync(join(directory, AHEAD_FILE))
-      this.#isMarked = isAhead
+      if (mustKeep) writeFileSync(join(directory, AHEAD_FILE), info.id)
+      else rmSync(join(directory, AHEAD_FILE), { force: true })
+      this.#isMarked = mustKeep
     } catch {
       // The next call tries again.
     }
-    const problem = isAhead ? setAsideProblem(directory) : undefined
+    const problem = mustKeep ? setAsideProblem(directory) : undefined
     if (problem && shutdown.isClosing) logLeftBehind(problem)
     else session.health.conditions.set(AHEAD_FILE, problem)
   }
@@ -154,7 +172,7 @@ export class Home {
   async refuseMixedNodes(): Promise<void> {
     const { members, node } = this.#cluster
     const { isTemporary, usesBase } = members.traits
-    if (usesBase && !isTemporary) return
+    if ((usesBase && !isTemporary) || !this.#mayMaintain) return
     await node.catchUp()
     for (const [id, other] of members.reports) {
       if (isTemporary && other.protocol !== undefined && !other.usesBase)
@@ -193,20 +211,39 @@ export class Home {
     return { stored, start }
   }
 
+  /** Concurrent calls share one check. */
+  #check(): Promise<void> {
+    this.#checking ??= this.#maintain().finally(() => {
+      this.#checking = undefined
+      this.#isRenewing = false
+    })
+    return this.#checking
+  }
+
   async #maintain(): Promise<void> {
     if (!this.#mayWork) return
     const { members, replica } = this.#cluster
     let { stored, start } = await this.#look()
+    if (!this.#mayMaintain) return
     if (this.#isDue(start) && (await this.#renew(stored))) ({ stored, start } = await this.#look())
     if (members.isClockOff || start?.base?.entry.journal !== replica.appliedIndex.journal) return
     await pruneToBase(
-      (below) => this.#home.prune(stored.list, below),
+      (below) => this.#prune(stored, below),
       this.#context.state,
       members,
       start.entry,
       this.schedule,
       dateNow(),
     )
+  }
+
+  /** The database removes nothing once another base has replaced this one. */
+  async #prune({ list }: StoredBase, below: number): Promise<boolean> {
+    if (below <= this.#prunedBelow) return true
+    await this.#home.prune(list, below)
+    const [first] = await this.#keyed.journal.read(0, FIRST_ITEM)
+    this.#prunedBelow = first?.n ?? 0
+    return below <= this.#prunedBelow
   }
 
   #isDue(start: StartingPoint | undefined): boolean {
@@ -231,6 +268,8 @@ export class Home {
     const { journal } = this.#keyed
     // Taking the lease applies every earlier entry, so the base has all that was written and purged before this time.
     const at = dateNow()
+    if (this.#task.isStopped) return false
+    this.#isRenewing = true
     const lease = await leases.take('base')
     if (lease === undefined) return false
     try {
@@ -239,6 +278,8 @@ export class Home {
       await this.#cluster.purges.follow()
       const purgedEpoch = await this.#purgedEpoch()
       await beginBases(state, replica.appliedIndex.journal, purgedEpoch)
+      // The last report of a closing node must stay its last.
+      if (this.#hasEnded) return false
       // A report saves the applied index. That is read before the pin, so it is a lower bound of what the files have.
       await this.#cluster.report()
       const { journal: id, n, hash, chain } = (await savedIndexIn(state)) as AppliedIndex

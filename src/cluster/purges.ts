@@ -10,7 +10,11 @@ import type { Replica } from './replica.js'
 /** The state value that each compaction sets. The engine chooses this name. */
 const FINAL = 'final'
 /** The state values that ask all nodes for a purge. Each has the run that asks, and a random id. */
-const REQUESTS = { buckets: 'purgeBuckets', values: 'purgeValues' } as const
+const REQUESTS = {
+  buckets: 'purgeBuckets',
+  values: 'purgeValues',
+  expired: 'purgeExpired',
+} as const
 
 export const PURGE_REQUESTS: readonly string[] = [FINAL, ...Object.values(REQUESTS)]
 
@@ -26,7 +30,7 @@ export class Purges {
     this.#run = run
   }
 
-  /** Makes the other nodes purge their buckets, or the replaced values in their state logs. */
+  /** Makes the other nodes purge their buckets, the replaced values in their state logs, or their expired events. */
   request(what: keyof typeof REQUESTS): Promise<void> {
     const request = Buffer.from(`${this.#run} ${randomId()}`)
     return this.#context.state.set('node', REQUESTS[what], request, -1)
@@ -43,12 +47,15 @@ export class Purges {
     // The requests come first, because each is written after the compaction that it refers to.
     const buckets = (await read(REQUESTS.buckets)).toString()
     const values = (await read(REQUESTS.values)).toString()
+    const expired = (await read(REQUESTS.expired)).toString()
     const final = (await read(FINAL)).toString('hex')
-    const [doneFinal = '', doneBuckets = '', doneValues = ''] =
+    const [doneFinal = '', doneBuckets = '', doneValues = '', doneExpired = ''] =
       this.#replica.compacted?.split('/') ?? []
     const purgeBucket = buckets !== doneBuckets && !buckets.startsWith(this.#run)
-    if (final !== doneFinal || purgeBucket) await compactFinal(this.#context, purgeBucket)
+    if (final !== doneFinal || expired !== doneExpired || purgeBucket)
+      await compactFinal(this.#context, purgeBucket)
     if (values !== doneValues) await compactFiles(this.#context.session, 'state', 0)
-    if (final + buckets + values !== '') this.#replica.compacted = `${final}/${buckets}/${values}`
+    const all = [final, buckets, values, expired]
+    if (all.some((one) => one !== '')) this.#replica.compacted = all.join('/')
   }
 }

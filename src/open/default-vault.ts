@@ -86,14 +86,15 @@ export async function withDefaultVault<T>(
   const refusal = () =>
     invalidArgument(
       call,
-      "needs the store's vault, which is in the journal's database. This copy lacks it, because its node was last opened without encryption: use a node that has that option, or back up the database",
+      "needs the store's vault, which is in the journal's database. This copy lacks it, because its node was last opened without encryption: use a node that has that option, or the database's URL",
     )
   const folder = join(path, VAULT_FOLDER)
-  if (!existsSync(folder)) throw refusal()
-  const vault = await openPath(folder, storeOptions({ readOnly: true }))
+  if (!store.openDefaultVault && !existsSync(folder)) throw refusal()
+  const vault = await (store.openDefaultVault?.() ??
+    openPath(folder, storeOptions({ readOnly: true })))
   try {
     const lagMs = (await lastReportIn(store)) - (await lastReportIn(vault))
-    if (lagMs > TIMEOUTS.nodeAway) throw refusal()
+    if (vault.info.readOnly && lagMs > TIMEOUTS.nodeAway) throw refusal()
     return await work(vault)
   } finally {
     await closeStore(vault)

@@ -67,7 +67,11 @@ async function tryToFill(
   if (base === undefined) return undefined
   const download = async (): Promise<void> => {
     const stage = await newStage(path)
-    await downloadBase(home, base, stage, (bytes, share) => {
+    // Each piece has its own timeout, so that a long download survives a dropped connection.
+    const { timeoutMs } = options.node as NodeSettings
+    const piece = (key: string) =>
+      retryWhileUnavailable(timeoutMs, options.signal, () => home.piece(key))
+    await downloadBase({ piece }, base, stage, (bytes, share) => {
       options.signal?.throwIfAborted()
       options.onProgress?.({ events: 0, bytes, share })
     })

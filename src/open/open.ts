@@ -103,6 +103,16 @@ async function openIn(
     for (const opened of [store, vault]) if (opened) await closeStore(opened).catch(() => {})
     throw error
   }
+  const { node } = options
+  const home = node && homeOf(node.journal)
+  if (home)
+    store.openDefaultVault = () => {
+      const own = { ...node, journal: home.vault(), link: undefined, isCommand: true }
+      return openWithoutDirectory(
+        { ...storeOptions({ create: false, journal: own.journal }), node: own },
+        contextOf,
+      )
+    }
   if (vault === undefined) return store
   store.defaultVault = vault
   store.shutdown.afterwards.push(() => closeStore(vault))

@@ -70,6 +70,9 @@ export async function openOrReplace(
       if (!(await replace(extent as string))) attempt = ATTEMPTS
     } catch (error) {
       if (context?.session.closed === false) await closeStore(context).catch(() => {})
+      if (hasCode(error, 'ERR_DISK_FULL') && uncompared.length > 0)
+        (error as Error).message +=
+          ` The node's outdated copy in ${join(path, uncompared[0] as string)} takes up space too. You may delete it, unless the database has lost writes in a restore or a failover.`
       if (!mayRetry) throw fromSystem(path, error)
       if (isBehind(error) && (await isBlankNode(path, options.integrity))) await replace(BLANK)
       // A node with a link has already tried its peers for long enough.

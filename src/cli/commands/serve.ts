@@ -27,7 +27,13 @@ import {
   wholeNumber,
 } from '../command.js'
 import { withFlag } from '../flag-names.js'
-import { isDatabaseUrl, isJournalUrl, unusedNameProblem, withJournalAdvice } from '../journals.js'
+import {
+  databaseLabel,
+  isDatabaseUrl,
+  isJournalUrl,
+  unusedNameProblem,
+  withJournalAdvice,
+} from '../journals.js'
 import { integrityOf, KEYS, readSince, SIGNER, SINCE, withKeyAdvice } from '../keys.js'
 import { SCHEMAS, schemasFlagOf } from '../schemas.js'
 import { logProcess, logStore } from '../serve-log.js'
@@ -249,7 +255,7 @@ function withDefaultDatabase(call: ServeCall): ServeCall {
   const { journal = variable('TETRALOG_JOURNAL'), ...values } = call.values
   if (journal === undefined) throw new UsageError('DIR is missing')
   if (isDatabaseUrl(journal))
-    return { ...call, args: [withoutPasswords(journal)], database: journal, values }
+    return { ...call, args: [databaseLabel(journal)], database: journal, values }
   if (isJournalUrl(journal))
     throw new UsageError('DIR is missing: only a store in PostgreSQL needs no directory')
   return call

@@ -5,8 +5,8 @@ import type { RetentionRules } from './retention.js'
 
 /** What a compaction needs from the cluster of a node. */
 export interface CompactingCluster {
-  /** Makes the other nodes purge their buckets too, or the replaced values in their state logs. */
-  readonly purges: { request(what: 'buckets' | 'values'): Promise<void> }
+  /** Makes the other nodes purge their buckets too, the replaced values in their state logs, or their expired events. */
+  readonly purges: { request(what: 'buckets' | 'values' | 'expired'): Promise<void> }
   /** Returns the time until which the journal keeps the data deleted up to an epoch, or undefined if it has none. */
   deletedDataUntil(deletionEpoch?: number): Promise<number | undefined>
   /** The same for everything that was written before a time. */

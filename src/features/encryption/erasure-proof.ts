@@ -13,7 +13,7 @@ import { tablesWithSubjects } from '../external-projections/outdated.js'
 import { AWAIT_COPY } from './awaited-copies.js'
 import { COPIES_UNTIL, JOURNAL_UNTIL, NOTE_PLAINTEXT_GONE } from './expiring-copies.js'
 import type { VaultGate } from './gate.js'
-import { PURGE_VALUES, READ_SET_ASIDE } from './leftovers.js'
+import { ON_A_NODE, PURGE_VALUES, READ_SET_ASIDE } from './leftovers.js'
 import { type FoundEvents, ReadableSearch } from './readable.js'
 
 /** How many findings a message names. */
@@ -177,7 +177,7 @@ async function addSetAside(
       if (folder !== 'torn' || includesTorn)
         reasons.add(
           'setAside',
-          `The folder ${folder}/ of the ${name} has files that were set aside, and that may have the data. Delete it once you need nothing from it, and call erase() again.`,
+          `${folder === ON_A_NODE ? `A copy of the ${name} that problems() lists as ${ON_A_NODE}` : `The folder ${folder}/ of the ${name}`} has files that were set aside, and that may have the data. Delete it once you need nothing from it, and call erase() again.`,
         )
   })
 }
@@ -339,7 +339,7 @@ async function addCopies(
 }
 
 function addJournal(reasons: Reasons, until: number | undefined, what: string): void {
-  const message = `${what} until it is pruned, which needs a backup and all nodes. Call erase() again then.`
+  const message = `${what} until it is pruned, which needs all listed nodes, and a backup unless PostgreSQL holds the whole store. Call erase() again then.`
   if (until !== undefined) reasons.add('journal', message, until)
 }
 

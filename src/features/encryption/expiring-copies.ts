@@ -47,11 +47,13 @@ export const NOTE_PLAINTEXT_GONE: CallDeclaration<RemovedPlaintext, void> = {
 }
 
 export async function notePlaintextGoneHere(
-  { state }: DeletionContext,
+  { state, cluster }: DeletionContext,
   { of, hasExpired }: RemovedPlaintext,
 ): Promise<void> {
   const names = namesOf(of)
   const known = await state.getMany('node', names)
+  // Each node purges expired events in its own time, and any of them may upload the next base.
+  if (hasExpired && known.includes(undefined)) await cluster?.purges.request('expired')
   const value = Buffer.from(String(dateNow()))
   const values = names
     .filter((_, nth) => known[nth] === undefined)

@@ -26,6 +26,8 @@ export async function purgeValuesHere({ session, state, cluster }: DeletionConte
 }
 
 const SET_ASIDE = ['damaged', 'torn']
+/** Takes the place of a folder's name for the copies that any node has reported. */
+export const ON_A_NODE = 'COPY_SET_ASIDE'
 
 /** Lists the folders in which recovery, a repair or the replacement of a node's copy has kept files. */
 export const READ_SET_ASIDE: CallDeclaration<undefined, string[]> = {
@@ -34,9 +36,11 @@ export const READ_SET_ASIDE: CallDeclaration<undefined, string[]> = {
   right: 'read',
 }
 
-export async function setAsideHere({ directory }: WriterContext): Promise<string[]> {
+export async function setAsideHere({ directory, session }: WriterContext): Promise<string[]> {
   if (directory === undefined) return []
   const found = await formerCopiesIn(directory)
+  if (session.health.conditions.known().some(({ code }) => code === ON_A_NODE))
+    found.push(ON_A_NODE)
   for (const folder of SET_ASIDE) {
     const path = join(directory, folder)
     const names = await readdir(path).catch((error: NodeJS.ErrnoException) =>
