@@ -231,6 +231,36 @@ describe("a method cannot change a projection's state", () => {
   })
 })
 
+test('a deeply frozen instance keeps its identity, so all its methods work', async () => {
+  const labels = new WeakMap<object, string>()
+  class Status {
+    static readonly OPEN = new Status()
+    readonly #codes = [1]
+    constructor() {
+      labels.set(Object.freeze(this), 'open')
+    }
+    isOpen(): boolean {
+      return this === Status.OPEN
+    }
+    label(): string | undefined {
+      return labels.get(this)
+    }
+    async *codes(): AsyncGenerator<number> {
+      yield* this.#codes
+    }
+  }
+  const { status, map, date } = await viewOf(() => ({
+    status: Status.OPEN,
+    map: Object.freeze(new Map([['a', 1]])),
+    date: Object.freeze(new Date(0)),
+  }))
+  expect([status === Status.OPEN, status.isOpen(), status.label()]).toEqual([true, true, 'open'])
+  expect(await Array.fromAsync(status.codes())).toEqual([1])
+  // Freezing does not protect the contents of these.
+  refusedArgument(() => map.clear(), 'state')
+  expect(Object.isFrozen(date)).toBe(false)
+})
+
 test('any state reads, prints and copies like its view', async () => {
   const kinds = { withMap: true, withSet: true, withDate: true, withTypedArray: true }
   const jsonOf = (value: unknown) =>

@@ -30,10 +30,19 @@ function isRecord(value: object): boolean {
   return prototype === null || isPlain(prototype)
 }
 
+/** Whether an object has built-in contents, which freezing does not protect. */
+const hasContents = (value: object): boolean =>
+  isMap(value) ||
+  isSet(value) ||
+  isDate(value) ||
+  isArrayBuffer(value) ||
+  ArrayBuffer.isView(value) ||
+  value instanceof URL
+
 /** A constant needs no view, and so keeps its identity. */
 function isConstant(value: unknown): boolean {
   if (!isObject(value)) return true
-  if (!Object.isFrozen(value) || !(Array.isArray(value) || isRecord(value))) return false
+  if (!Object.isFrozen(value) || hasContents(value)) return false
   if (!constants.has(value)) {
     // An object that contains itself gets a view.
     constants.set(value, false)
@@ -219,7 +228,7 @@ function shallowCopyOf(source: object): object {
 const textOf = (code: unknown): string =>
   typeof code === 'function' ? Function.prototype.toString.call(code) : ''
 
-const isNative = (code: unknown): boolean => /\{\s*\[native code\]\s*\}$/.test(textOf(code))
+const isNative = (code: unknown): boolean => textOf(code).endsWith('{ [native code] }')
 
 /** The methods that the language itself calls to read an object. */
 const READERS = new Set<PropertyKey>(['toJSON', 'toString', 'valueOf', Symbol.toPrimitive])
@@ -269,7 +278,7 @@ class InstanceView extends View {
         return method.apply(this.proxy, given)
       } catch (error) {
         const isUnreachable = error instanceof TypeError && !(error instanceof CodedError)
-        if (!isUnreachable || !hasHiddenData(source)) throw error
+        if (!isUnreachable || !(Object.isFrozen(source) || hasHiddenData(source))) throw error
       }
     return Object.isFrozen(source) ? this.part(onSource()) : refuseUnseen(key)
   }
