@@ -12,6 +12,7 @@ import {
 import { connect as connectHttp } from '../../src/client/index.js'
 import { writeEvent } from '../../src/server/eventfold/events.js'
 import { ProtoWriter } from '../../src/server/grpc/protobuf.js'
+import { Followers } from '../../src/server/http/followers.js'
 import { recordOf } from '../../src/server/kurrent/events.js'
 import { tetralog } from '../helpers/command.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
@@ -101,6 +102,34 @@ test('a reader over HTTP gets every name, and can still copy and verify what is 
     await store.export(`${exported}.${format}`, { format })
     expect(readFileSync(`${exported}.${format}`, 'utf8')).not.toContain('email')
   }
+})
+
+test.each([
+  ['{"mail":1.50,"n":-0.0}', '{"mail":1.50,"n":-0.0,"email":1.50}'],
+  ['{ "m\\u0061il": "é", "a": {"mail":1} } ', '{ "m\\u0061il": "é", "a": {"mail":1} ,"email":"é"}'],
+  ['[{"mail":2.0},1.0]', '[{"mail":2.0,"email":2.0},1.0]'],
+  ['"{\\"mail\\":1}"', '"{\\"mail\\":1}"'],
+  ['{"a":{"mail":1}}', '{"a":{"mail":1}}'],
+])('a further name leaves the numbers of %s as they were written', async (stored, sent) => {
+  const store = await openStore(temporaryFolder(), { formerly })
+  const payload = Buffer.from(stored)
+  await store.append({ entity, fact, contentType: 'application/json', payload })
+  const event = (await store.stream(entity).first()) as RecordedEvent
+  expect(Buffer.from(recordOf(event, false).data ?? []).toString()).toBe(sent)
+})
+
+test('subscribers share an encoded event until a rename changes it', async () => {
+  const path = await recorded({})
+  const followers = new Followers()
+  for (const _ of [1, 2]) followers.add(new AbortController())
+  const write = vi.fn(() => '')
+  for (const options of [{}, { formerly }]) {
+    const store = await openStore(path, options)
+    for (const _ of [1, 2])
+      followers.messageOf((await store.stream(entity).first()) as RecordedEvent, false, write)
+    await store.close()
+  }
+  expect(write).toHaveBeenCalledTimes(2)
 })
 
 test('both gRPC protocols send every name', async () => {

@@ -2,9 +2,12 @@
 // renamed field under all its names, so it sees what its filters have matched. Exports keep the stored bytes.
 
 import { isUtf8 } from 'node:buffer'
+import { parseJson, stringifyJson } from '../../base/platform.js'
 import type { Bytes, RecordedEvent } from '../../types/index.js'
-import { parseExact } from '../codec/exact-numbers.js'
+import { parseFilter } from '../codec/exact-numbers.js'
+import { tooDeep } from '../codec/input-error.js'
 import { jsonEncoder } from '../codec/json.js'
+import { eachMember } from '../codec/json-members.js'
 import { renamedFieldsOf, type StoredFields, storedBytes, storedFields } from './event.js'
 import { underAllNames } from './renames.js'
 
@@ -16,16 +19,33 @@ export function renamedPayload(event: RecordedEvent): Bytes | undefined {
   if (fields === undefined) return undefined
   const { buffer, byteOffset, length } = storedBytes(event).payload
   const bytes = Buffer.from(buffer, byteOffset, length)
+  if (!isUtf8(bytes)) return undefined
   try {
-    const stored = isUtf8(bytes) ? parseExact(bytes.toString()) : undefined
-    const payload = underAllNames(stored, fields)
-    return payload === stored
-      ? undefined
-      : (Buffer.from(encode(payload, 'payload').toString()) as Bytes)
+    const json = bytes.toString()
+    const stored: unknown = parseJson(json)
+    if (underAllNames(stored, fields) === stored) return undefined
+    // Each number keeps its text, because other languages tell 1.0 from 1.
+    const renamed = Array.isArray(stored)
+      ? encode(underAllNames(parseFilter(json), fields), 'payload').toString()
+      : withFurtherNames(json, fields)
+    return Buffer.from(renamed) as Bytes
   } catch {
     // No filter matches invalid JSON either.
     return undefined
   }
+}
+
+function withFurtherNames(object: string, fields: readonly (readonly string[])[]): string {
+  const values = new Map<string, string>()
+  eachMember(object, tooDeep, (name, _, start, end) => values.set(name, object.slice(start, end)))
+  let text = object.slice(0, object.lastIndexOf('}'))
+  for (const names of fields) {
+    const stored = names.find((name) => values.has(name))
+    if (stored === undefined) continue
+    for (const name of names)
+      if (!values.has(name)) text += `,${stringifyJson(name)}:${values.get(stored)}`
+  }
+  return `${text}}`
 }
 
 /** Like `storedFields()`, but with the payload that such a reader gets. */

@@ -12,7 +12,7 @@ export class Followers {
   /**
    * Encoded events by position. Most subscribers want the same few, and encoding one costs more than reading and sending it.
    */
-  readonly #messages = new Map<number, string>()
+  readonly #messages = new Map<number, { readonly message: string; readonly renames: unknown }>()
 
   add(end: AbortController): void {
     this.#ends.add(end)
@@ -28,17 +28,18 @@ export class Followers {
   }
 
   messageOf(event: RecordedEvent, isLimited: boolean, write = writeLine): string {
-    // An event is encoded alike for all subscribers, unless a redaction or a rename changes it. A limited token
+    // An event is encoded alike for all subscribers, unless a redaction or a new rename changes it. A limited token
     // may also get its `previousLink` blanked.
-    const isShared = this.#ends.size > 1 && !event.redacted && !isLimited && !renamedFieldsOf(event)
+    const isShared = this.#ends.size > 1 && !event.redacted && !isLimited
     // The two forms of a line are kept under different keys.
     const key = write === writeLine ? event.position : -1 - event.position
     const kept = isShared ? this.#messages.get(key) : undefined
-    if (kept !== undefined) return kept
+    const renames = isShared ? renamedFieldsOf(event) : undefined
+    if (kept !== undefined && kept.renames === renames) return kept.message
     const message = `id: ${event.checkpoint}\ndata: ${write(event)}\n\n`
     if (isShared && message.length <= KEPT_LENGTH) {
       if (this.#messages.size === KEPT_MESSAGES) this.#messages.clear()
-      this.#messages.set(key, message)
+      this.#messages.set(key, { message, renames })
     }
     return message
   }
