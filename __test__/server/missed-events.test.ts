@@ -1,6 +1,7 @@
 // The events that a consumer has missed are listed until they are acknowledged, through any interface.
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
+import { connect } from '../../src/client/index.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
@@ -131,6 +132,15 @@ test('HTTP acknowledges a count', async () => {
   for (const body of [{}, { missed: 3 }]) expect((await post('jobs', body)).status).toBe(400)
   expect((await post('other', { missed: 2 })).status).toBe(404)
   expect((await post('jobs', { missed: 2 })).json).toMatchObject({ acknowledgedMissed: 2 })
+  expect(await lossesIn(store)).toEqual([])
+})
+
+test('so does the client', async () => {
+  const store = await withLoss(await memoryStore())
+  const { url, token } = await store.serve({ port: 0 })
+  const { consumers } = connect(url, { token })
+  await rejectedArgument(() => consumers.acknowledgeMissed('jobs', 3), 'missed')
+  await consumers.acknowledgeMissed('jobs', 2)
   expect(await lossesIn(store)).toEqual([])
 })
 

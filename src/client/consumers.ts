@@ -22,7 +22,7 @@ import type { HttpTransport, TransportRequest } from './transport.js'
 
 /** The methods of `store.consumers` that a client has. */
 export interface PullConsumers<Events extends EventType>
-  extends Pick<Consumers<Events>, 'create' | 'receive' | 'settle' | 'get'> {
+  extends Pick<Consumers<Events>, 'create' | 'receive' | 'settle' | 'get' | 'acknowledgeMissed'> {
   /** Lists a consumer's dead letters, ordered by key. */
   parked(name: string, options?: ParkedOptions): Pick<Reading<Parked>, 'toArray'>
   /**
@@ -64,6 +64,10 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
   return {
     retry: unpark('/retry'),
     skip: unpark('/skip'),
+
+    async acknowledgeMissed(name, missed) {
+      await send(pathOf(name, '/acknowledge-missed'), { missed }, { isWrite: true, member: 'name' })
+    },
 
     parked(name, options) {
       const query = Object.entries(parkedOptions(options)).map(
