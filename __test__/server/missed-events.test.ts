@@ -72,16 +72,27 @@ test.each(['reset', 'delete'])('an acknowledgement does not outlast a %s', async
   expect(await lossesIn(store)).toEqual(['jobs 2 events'])
 })
 
-test('a count that a compaction has lowered hides no new loss', async () => {
+test('a count that a compaction has lowered stays acknowledged, and hides no new loss', async () => {
   const store = await withLoss(await openStore(temporaryFolder()), 5)
   await store.consumers.acknowledgeMissed('jobs', 5)
   await store.compact()
+  expect(await lossesIn(store)).toEqual([])
   await lose(store, 1)
   const { missed = 0 } = (await store.consumers.get('jobs')) ?? {}
   expect(missed).toBeLessThan(5)
-  expect(await lossesIn(store)).toEqual([`jobs ${missed} events`])
+  expect(await lossesIn(store)).toEqual([
+    `jobs ${missed} events, ${missed - 1} of them acknowledged`,
+  ])
   await store.consumers.acknowledgeMissed('jobs', missed)
   expect(await lossesIn(store)).toEqual([])
+})
+
+test.each([false, true])('a compaction acknowledges no loss (shared: %s)', async (shared) => {
+  const store = await withLoss(await openStore(temporaryFolder(), { shared }))
+  await store.consumers.acknowledgeMissed('jobs', 2)
+  await lose(store, 3)
+  await store.compact()
+  expect(await lossesIn(store)).toEqual(['jobs 2 events'])
 })
 
 test('what had expired before a consumer began at the start is no problem', async () => {
