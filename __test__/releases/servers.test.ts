@@ -1,9 +1,11 @@
 // The journals and SQL checkpoints that each release has written, replayed into real servers.
+
+import { readdirSync } from 'node:fs'
 import { jetstreamManager } from '@nats-io/jetstream'
 import sqlite from 'node-sqlite3-wasm'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { Journal } from '../../index.js'
+import { type Journal, Store } from '../../index.js'
 import { natsJournal } from '../../src/journals/nats.js'
 import { postgresJournal } from '../../src/journals/postgres.js'
 import { projectInto } from '../../src/sql/index.js'
@@ -16,6 +18,7 @@ import {
 } from '../helpers/journal-servers.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
+import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { counter, filtersFor, rowPerEvent } from './application.mjs'
 import { expectToContinue } from './continuing.js'
@@ -85,6 +88,31 @@ describe.each(releasesWith('clusters'))('a cluster of %s', (release) => {
         }
       },
     )
+
+  test.runIf(hasPostgres)(
+    'moves into PostgreSQL, after which no directory is needed',
+    { tags: 'slow' },
+    async () => {
+      shrinkTimeouts({ report: 1000, nodeStart: 500 })
+      const fixture = new Fixture(release, 'postgres')
+      const settings = { name: 'shop', connectionString: await restorePostgres(fixture) }
+      const entries = `SELECT min(n)::int AS first, max(n)::int AS last FROM tetralog_journal WHERE name = 'shop'`
+      const [before] = await postgres.query(entries)
+      const journal = postgresJournal({ ...settings, keepMs: 300 })
+      const upgraded = await openStore(fixture.path('store'), { journal })
+      await expect
+        .poll(async () => (await postgres.query(entries))[0]?.first, { timeout: 25_000 })
+        .toBeGreaterThan(before?.last as number)
+      await upgraded.close()
+      await using replica = await Store.open({ journal: postgresJournal(settings) })
+      await fixture.expectReadings(replica)
+      const lagging = await openStore(fixture.path('lagging'), {
+        journal: postgresJournal(settings),
+      })
+      await fixture.expectReadings(lagging)
+      expect(readdirSync(fixture.path('lagging')).join()).not.toContain('set-aside')
+    },
+  )
 })
 
 describe.each(releasesWith('sql'))('the SQL projections of %s', (release) => {
