@@ -6,6 +6,7 @@ import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { bareClient, proposed } from '../server/kurrent/bare.js'
 import { bearer } from '../server/servers.js'
+import type { Database } from './database.js'
 import { TENANTS, tokenOf } from './domain.mjs'
 import type { Run, Slot, Way } from './run.js'
 
@@ -42,6 +43,11 @@ const DISTURBANCES = {
     await restart(run, slot)
   },
 
+  'kill during the upload of a piece': (run) => run.crashAt('piece'),
+  'kill while a base is published': (run) => run.crashAt('list'),
+  'kill within a transaction': (run) => run.crashAt('row'),
+  'kill during a commit': (run) => run.crashAt('entry'),
+
   async close(run, slot) {
     await run.close(slot)
     await run.start(slot)
@@ -77,13 +83,25 @@ const DISTURBANCES = {
     const older =
       frozenCopies.get(run) ?? (backups.length > 0 ? copyOf(run.pick(backups).folder) : undefined)
     frozenCopies.delete(run)
-    await restart(run, slot, older)
+    await restart(run, slot, slot.folder && older)
   },
 
   /** The node gets its events from the journal, or most of them from its bucket. */
   async 'empty disk'(run, slot) {
-    const folder = temporaryFolder()
-    await restart(run, slot, folder, run.random(2) === 0)
+    await restart(
+      run,
+      slot,
+      slot.folder && temporaryFolder(),
+      run.hasBuckets && run.random(2) === 0,
+    )
+  },
+
+  async 'all disks lost'(run) {
+    await run.everywhere('')
+    // From now on, no node can start without the base.
+    await run.watch('the first pruning', (run.database as Database).pruned(1))
+    await Promise.all(run.slots.map((slot) => run.kill(slot)))
+    for (const slot of run.slots) await restart(run, slot, slot.folder && temporaryFolder())
   },
 
   /** A tenant looks for the other's streams in KurrentDB's protocol. The lanes do that in the other protocols. */
@@ -94,7 +112,7 @@ const DISTURBANCES = {
     const client = bareClient(process?.url as string, bearer(tokenOf(own, run.jwtKey, 0)))
     for (const name of ['$all', '$streams', '$et-registered']) {
       const read = await client.read(name)
-      if (run.way === 'nodes' && read === 'UNAVAILABLE') continue
+      if (run.hasNodes && read === 'UNAVAILABLE') continue
       expect(
         (read as string[]).filter((one) => one.includes('@') && !one.includes(`@${own}/`)),
       ).toEqual([])
@@ -117,14 +135,27 @@ const KINDS: Record<Way, Kind[]> = {
   shared: [...EVERYWHERE, 'freeze', 'close'],
   connected: [...EVERYWHERE, 'broken connections', 'freeze', 'close'],
   nodes: [...EVERYWHERE, 'freeze', 'older disk', 'journal out of reach', 'close', 'empty disk'],
+  home: [
+    ...EVERYWHERE.filter((kind) => kind !== 'bucket out of reach'),
+    'kill during the upload of a piece',
+    'kill while a base is published',
+    'kill within a transaction',
+    'kill during a commit',
+    'freeze',
+    'older disk',
+    'close',
+    'empty disk',
+    'all disks lost',
+  ],
 }
 
-/** The deterministic simulation has these hundreds of times in each run of CI. It cannot run shared directories. */
+/** Another way has these, or the deterministic simulation has them hundreds of times in each run of CI. That cannot run shared directories. */
 const COVERED: Record<Way, Kind[]> = {
   embedded: ['close'],
   shared: [],
   connected: ['freeze', 'close'],
   nodes: ['journal out of reach', 'close'],
+  home: [...EVERYWHERE, 'freeze', 'older disk', 'close', 'empty disk'],
 }
 
 /** Returns the disturbances of the run's way, in a random order. Only a long simulation has all of them. */

@@ -3,6 +3,9 @@ import { createHmac } from 'node:crypto'
 
 export const TENANTS = ['acme', 'globex']
 
+/** The journal of a store in PostgreSQL. Its base is renewed, and its entries are pruned, many times in a run. */
+export const HOME = { name: 'simulation', keepMs: 2000 }
+
 /** A lane is named like `acme/3`, and owns the entities, values and rules that begin with its name and a slash. */
 export const tenantOf = (lane) => lane.split('/')[0]
 export const laneOf = (entity) => entity.split('/', 2).join('/')
@@ -24,6 +27,9 @@ export const balance = {
   initial: () => 0,
   apply: (cents, { payload }) => cents + payload.cents,
 }
+
+/** Each of these events commits together with a row. */
+export const bookings = { facts: ['booked'], initial: () => 0, apply: (n) => n + 1 }
 
 /** Saved for each query, which names a person's tag. */
 export const mails = {

@@ -11,8 +11,9 @@ import { coldFiles } from '../helpers/compression.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { codeOf, LOGGED_LATER, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { OUTAGE_CODE } from './buckets.js'
-import { secretsIn } from './domain.mjs'
-import { contentOf, hasZstd } from './files.mjs'
+import type { Database } from './database.js'
+import { PLAINTEXT, secretsIn } from './domain.mjs'
+import { contentOf } from './files.mjs'
 import { historyOf } from './lanes.mjs'
 import { memberNotesIn } from './members.mjs'
 import { checkMembers, checkSearches, type MemberNote } from './members-check.js'
@@ -89,22 +90,24 @@ export class Judge {
   async checkAll(finalBackup: string): Promise<void> {
     const run = this.#run
     const warnings = this.#notes.filter(({ is }) => is === 'warning')
+    await run.database?.dump('written')
     this.#checkNoPlaintext(warnings)
     expect(warnings.filter((one) => !EXPECTED_WARNINGS.includes(`${codeOf(one)}`))).toEqual([])
     const lagging = warnings.filter(({ message }) => message.includes('cannot use its bucket'))
     expect(lagging.filter(({ message }) => !message.includes(OUTAGE_CODE))).toEqual([])
     for (const folder of [...run.folders, finalBackup]) await this.#checkFinal(folder)
-    for (const folder of hasZstd ? run.folders : [])
+    for (const folder of run.hasBuckets ? run.folders : [])
       await this.#checkFinal(await run.buckets.restore(folder), run.buckets.of(folder).path)
     for (const folder of run.folders) run.count('cold segments', coldFiles(folder).length)
-    if (run.way === 'nodes') await this.#checkNodesAgree()
+    if (run.database) await this.#checkDatabase(run.database)
+    if (run.hasNodes) await this.#checkNodesAgree()
     for (const backup of this.#notes.filter(({ is }) => is === 'backup'))
       await this.#checkBackup(backup)
     for (const { steps } of this.#histories) for (const { kind } of steps) run.count(kind)
     for (const { is } of [...this.#notes, ...this.#memberNotes]) run.count(is)
   }
 
-  /** The files are those of stores, vaults, backups, archives and abandoned disks: all but the simulation's own notes. */
+  /** The files are those of stores, vaults, backups, archives, abandoned disks and dumps: all but the simulation's own notes. */
   #checkNoPlaintext(warnings: readonly object[]): void {
     const { notes, journal, outputs } = this.#run
     for (const folder of folders) if (folder !== notes) assertNoPlaintextBelow(folder)
@@ -195,7 +198,7 @@ export class Judge {
     const { head: since } =
       this.#notes.findLast(({ is, at }) => is === 'head' && at < backup.begunAt) ?? {}
     // A writer applies retention rules while it is read. A node's backup can write only with its journal.
-    const readOnly = this.#run.way === 'nodes' || this.#run.random(2) === 0
+    const readOnly = this.#run.hasNodes || this.#run.random(2) === 0
     await this.#opened(
       readOnly ? backup.folder : copyOf(backup.folder),
       { readOnly },
@@ -206,6 +209,34 @@ export class Judge {
         await checkSearches(store)
       },
     )
+  }
+
+  /** A node that has only the database equals the model, and each of its bookings has one row. The table has no deleted value. */
+  async #checkDatabase(database: Database): Promise<void> {
+    const table = await database.dump('tetralog_journal')
+    const { keys, masterKeys } = this.#run
+    await using store = await Store.open({
+      journal: database.journal(),
+      integrity: { keys: keys[0] as string },
+      encryption: { keys: masterKeys[0] as string, personal, clear },
+      schemas: false,
+    })
+    const shown = await this.#checkLanes(store, {
+      folder: table,
+      begunAt: Infinity,
+      endedAt: Infinity,
+    })
+    expectNoOthers(table, shown)
+    const clearValues = new Set(shown.filter((one) => !one.endsWith(PLAINTEXT)))
+    expect(secretsInFiles(table).size, 'the search can read the pieces').toBeGreaterThanOrEqual(
+      clearValues.size / 2,
+    )
+    for (const { name } of this.#histories) {
+      const events = await store.stream(`${name}/bookings`).toArray()
+      expect(await database.bookings(name), `the rows of ${name}`).toEqual(
+        events.map(({ payload }) => payload),
+      )
+    }
   }
 
   /** All nodes, and a new one that has only the journal, have the same log and the same values. */
@@ -225,8 +256,10 @@ export class Judge {
     const compare = (folders: string[], stores: Store[]): Promise<void> => {
       const [folder, ...rest] = folders
       if (folder !== undefined)
-        return this.#opened(folder, { journal: run.journal.way() }, (one) =>
-          compare(rest, [...stores, one]),
+        return this.#opened(
+          folder,
+          { journal: run.database?.journal() ?? run.journal.way() },
+          (one) => compare(rest, [...stores, one]),
         )
       // Rules may expire more while the nodes catch up.
       return vi.waitFor(async () => {

@@ -125,6 +125,7 @@ export function membersOf(store, vault, { by, notes }, { random, post, isOutage 
   }
 
   async function assertErased(subject) {
+    await vault.sync()
     assert.equal((await vault.latest(subject))?.fact, 'erased', `${subject} is recorded as erased`)
   }
 

@@ -8,7 +8,7 @@ import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { uuidFrom } from '../../dist/index.js'
-import { balance, erasureRecord, mails, plaintext, secret } from './domain.mjs'
+import { balance, bookings, erasureRecord, mails, plaintext, secret } from './domain.mjs'
 import { describe, ofFact, withEvents, withoutErased, withRules } from './model.mjs'
 import { checkedErase } from './plaintext.mjs'
 
@@ -179,6 +179,25 @@ export const OPERATIONS = {
       assert.equal(state, before + cents)
     },
     apply: (state, event) => withEvents(state, event),
+  },
+
+  book: {
+    weight: 10,
+    draw: (_, { hasRows, name, step, pick }) =>
+      hasRows
+        ? {
+            call: pick(['append', 'execute']),
+            event: { entity: `${name}/bookings`, fact: 'booked', payload: { step } },
+          }
+        : undefined,
+    async run({ call, event }, lane) {
+      const [{ store, name, step }, id] = [lane, idOf(lane)]
+      // The table has no key, so a row that a repetition inserts again would show.
+      const transaction = (sql) => sql.query('INSERT INTO bookings VALUES ($1, $2)', [name, step])
+      if (call === 'append') await store.append({ ...event, id }, { transaction })
+      else await store.execute(bookings, event.entity, () => event, { id, transaction })
+    },
+    apply: (state, { event }) => withEvents(state, event),
   },
 
   sample: {

@@ -6,10 +6,12 @@ import { join } from 'node:path'
 import { text as readText } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import pg from 'pg'
 import { Store } from '../../dist/index.js'
 import { connect } from '../../dist/src/client/index.js'
+import { postgresJournal } from '../../dist/src/journals/postgres.js'
 import { randomOf } from '../rpc/random.mjs'
-import { TENANTS, tenantOf, tokenOf } from './domain.mjs'
+import { HOME, TENANTS, tenantOf, tokenOf } from './domain.mjs'
 import { startFollowers } from './followers.mjs'
 import { resumeLane } from './lanes.mjs'
 import { membersOf } from './members.mjs'
@@ -76,7 +78,13 @@ async function request(url, { body, ...options }) {
 }
 
 async function open(given, journal) {
-  const vault = await Store.open(given.vault, given.vaultOptions)
+  const { database: connectionString, folder } = given
+  const pool = connectionString && new pg.Pool({ connectionString })
+  const journalOf = (name) => postgresJournal({ ...HOME, connectionString, name, pool })
+  // A store in PostgreSQL has the default vault. The tenants' clients use another node of that.
+  const vault = pool
+    ? await despiteOutages(() => Store.open({ journal: journalOf(`${HOME.name}/vault`) }))
+    : await Store.open(given.vault, given.vaultOptions)
   // A process that is only a server has the declaration from its schemas alone.
   const encryption = {
     keys: given.masterRing,
@@ -85,20 +93,25 @@ async function open(given, journal) {
     clear,
     ...(given.lanes.length > 0 && { personal }),
   }
-  if (given.folder === undefined) {
+  if (given.url !== undefined && folder === undefined) {
     const options = { token: given.adminToken, encryption, schemas }
     const store = await despiteOutages(() => Store.connect(given.url, options))
     return { store, encryption, url: given.url }
   }
   const integrity = { keys: given.ring, signer: given.signer }
   const options = { ...given.options, journal, integrity, encryption, schemas }
-  const store = await despiteOutages(() => Store.open(given.folder, options))
+  const store = await despiteOutages(() => {
+    if (!pool) return Store.open(folder, options)
+    const { vault, vaultIsBackedUp, ...withDefaultVault } = encryption
+    const own = { ...options, journal: journalOf(HOME.name), encryption: withDefaultVault }
+    return folder === undefined ? Store.open(own) : Store.open(folder, own)
+  })
   if (store.damage.length > 0) throw new Error(JSON.stringify(store.damage))
   const { tokens, jwt } = given
   // The others serve the schemas of their stores, which run in the program's thread.
   const module = given.lanes.length === 0 || given.by % 2 === 0 ? SCHEMAS : undefined
   const { url } = await store.serve({ host: '127.0.0.1', port: 0, tokens, jwt, schemas: module })
-  return { store, encryption, url }
+  return { store, encryption, url, pool }
 }
 
 /** Returns the function that records a note. It stands apart, so that its listener does not keep the stores in memory. */
@@ -112,7 +125,7 @@ function startNotes({ notes, by }) {
 export async function simulate(given, journal) {
   const random = randomOf(given.processSeed)
   const note = startNotes(given)
-  const { store, encryption, url } = await open(given, journal)
+  const { store, encryption, url, pool } = await open(given, journal)
   const token = (tenant) => tokenOf(tenant, given.jwtKey, random(3))
   const tenants = {}
   let followers
@@ -142,7 +155,8 @@ export async function simulate(given, journal) {
     })
     const lane = resumeLane(given.notes, name, given.seed, {
       ...{ store, encryption, scratch: given.scratch, samples: followers.samples },
-      canBlock: given.folder !== undefined && journal === undefined,
+      canBlock: given.folder !== undefined && journal === undefined && !pool,
+      hasRows: pool !== undefined && !given.options.shared,
       tenant: tenants[tenantOf(name)],
       asAdmin: { authorization: `Bearer ${given.adminToken}` },
       get: (path) => request(url + path, { headers: headers() }),
@@ -259,6 +273,7 @@ export async function simulate(given, journal) {
     async close() {
       for (const [name, one] of Object.entries({ ...tenants, store, vault: encryption.vault }))
         await tracked(`closing ${name}`, one.close())
+      await pool?.end()
       agent.destroy()
       // This closes the idle connections of fetch(), which the parent then checks.
       await globalThis[Symbol.for('undici.globalDispatcher.2')]?.destroy()

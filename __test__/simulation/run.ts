@@ -17,12 +17,13 @@ import { stop } from '../rpc/processes.js'
 import { randomOf } from '../rpc/random.mjs'
 import { TOKENS, tokensFile } from '../server/servers.js'
 import { Buckets } from './buckets.js'
+import { Database, type Gate } from './database.js'
 import { secretsIn, TENANTS } from './domain.mjs'
 import { contentOf, hasZstd } from './files.mjs'
 import { now, readNotes, writeNote } from './notes.mjs'
 import { compileMallocAddon, expectReleased, type Resources } from './resources-check.js'
 
-export const WAYS = ['embedded', 'shared', 'connected', 'nodes'] as const
+export const WAYS = ['embedded', 'shared', 'connected', 'nodes', 'home'] as const
 export type Way = (typeof WAYS)[number]
 
 /** For each way, the number of lanes of each process. A process without lanes is a server for the others. */
@@ -31,6 +32,7 @@ const LANES: Record<Way, number[]> = {
   shared: [2, 2, 2],
   connected: [0, 2, 2],
   nodes: [2, 2, 2],
+  home: [2, 2, 2],
 }
 
 const PROCESS = new URL('./process.mjs', import.meta.url).href
@@ -42,12 +44,13 @@ const STUCK_MS = 120_000
 export interface Slot {
   readonly lanes: readonly string[]
   backup: string
-  /** Clients have none. */
+  /** Clients have none, nor have some nodes whose home is PostgreSQL. */
   folder: string | undefined
   process?: Running
 }
 
 interface Running {
+  readonly by: number
   readonly child: Child
   readonly journal: JournalAccess
   readonly relay: Relay | undefined
@@ -70,6 +73,8 @@ export class Run {
   readonly way: Way
   readonly seed: number
   readonly random: Random
+  readonly hasNodes: boolean
+  readonly hasBuckets: boolean
   /** Whether sealed segments leave the disk. */
   readonly isCold: boolean
   readonly slots: Slot[]
@@ -86,6 +91,7 @@ export class Run {
   /** What each process has printed by its end. */
   readonly outputs: string[] = []
   hasFaults = true
+  database: Database | undefined
   readonly #scratch = temporaryFolder()
   readonly #mallocAddon = compileMallocAddon()
   readonly #tokens = tokensFile()
@@ -101,7 +107,9 @@ export class Run {
     this.seed = seed
     this.counts = counts
     this.random = randomOf(seed)
-    this.isCold = hasZstd && seed % 2 === 1
+    this.hasNodes = way === 'nodes' || way === 'home'
+    this.hasBuckets = hasZstd && way !== 'home'
+    this.isCold = this.hasBuckets && seed % 2 === 1
     this.#failure = new Promise((_, reject) => {
       this.#fail = reject
     })
@@ -109,15 +117,15 @@ export class Run {
     const common = temporaryFolder()
     let lanes = 0
     const nextLane = (): string => `${TENANTS[lanes % 2]}/${lanes++}`
-    this.slots = LANES[way].map((length) => ({
+    const folderOf = (length: number, nth: number): string | undefined => {
+      if (way === 'home' && nth > seed % 2) return undefined
+      if (this.hasNodes) return temporaryFolder()
+      return way === 'connected' && length > 0 ? undefined : common
+    }
+    this.slots = LANES[way].map((length, nth) => ({
       lanes: Array.from({ length }, nextLane),
       backup: temporaryFolder(),
-      folder:
-        way === 'nodes'
-          ? temporaryFolder()
-          : way === 'connected' && length > 0
-            ? undefined
-            : common,
+      folder: folderOf(length, nth),
     }))
   }
 
@@ -181,6 +189,7 @@ export class Run {
 
   async startAll(): Promise<void> {
     if (this.way === 'connected') this.#toServer ??= await Relay.to(undefined)
+    if (this.way === 'home') this.database ??= await Database.start()
     for (const slot of this.slots) await this.start(slot)
     await this.everywhere('')
   }
@@ -194,13 +203,11 @@ export class Run {
       isWatched: isNode && random(3) > 0,
       isOn: () => this.hasFaults,
     })
+    // Opening may replace the directory from the base, which cannot continue the backup.
+    if (way === 'home') slot.backup = temporaryFolder()
     const given = this.#settingsOf(slot, relay)
-    // A client's clock is ahead of its server's, by which timers are due.
-    const clock = isNode
-      ? clockAhead(this.pick([0, 0, 0, 3, -4, 3600, -86_400]))
-      : clockAhead(slot.folder === undefined ? 2 : 0, this.#begunAt)
-    const child = new Child(journal, given, clock)
-    const running: Running = { child, journal, relay, ready: Promise.resolve() }
+    const child = new Child(journal, given, this.#environmentOf(slot))
+    const running: Running = { by: given.by, child, journal, relay, ready: Promise.resolve() }
     const begin = async (): Promise<void> => {
       running.url = await child.run<string>(`
         scope.module = await import('${PROCESS}')
@@ -224,11 +231,23 @@ export class Run {
     slot.process = running
   }
 
+  #environmentOf({ folder }: Slot): NodeJS.ProcessEnv {
+    if (this.way === 'nodes') return clockAhead(this.pick([0, 0, 0, 3, -4, 3600, -86_400]))
+    // A process without a directory always starts on an empty disk.
+    if (this.way === 'home') return { TMPDIR: temporaryFolder() }
+    // A client's clock is ahead of its server's, by which timers are due.
+    return clockAhead(folder === undefined ? 2 : 0, this.#begunAt)
+  }
+
   #settingsOf({ folder, lanes, backup }: Slot, relay: Relay | undefined) {
     const { random, way } = this
-    const shared = way === 'shared' || (way !== 'embedded' && random(3) === 0)
+    // A shared store has no transactions, so the process that repeats one must not be shared either.
+    const shared =
+      way === 'home'
+        ? lanes === this.slots[this.seed % 4]?.lanes
+        : way === 'shared' || (way !== 'embedded' && random(3) === 0)
     const bucketOf = (directory: string | undefined) =>
-      hasZstd && directory !== undefined
+      this.hasBuckets && directory !== undefined
         ? {
             url: this.buckets.of(directory).url,
             intervalMs: this.pick([300, 1000]),
@@ -247,8 +266,10 @@ export class Run {
       ...(way === 'nodes' && { journalTimeoutMs: JOURNAL_TIMEOUT_MS }),
       link: relay && { url: relay.url, token: TOKENS.admin },
     }
+    const by = this.#started++
     return {
-      ...{ folder, lanes, backup, by: this.#started++, options: folder ? options : {} },
+      ...{ folder, lanes, backup, by, options: folder || this.hasNodes ? options : {} },
+      database: this.database?.urlFor(by),
       ...{ seed: this.seed, processSeed: random(2 ** 31) },
       ...{ notes: this.notes, scratch: this.#scratch, url: this.#toServer?.url },
       ...{ tokens: this.#tokens, adminToken: TOKENS.admin, jwt: this.#jwt, jwtKey: this.jwtKey },
@@ -276,6 +297,14 @@ export class Run {
     if (last === undefined) return
     const moment = { begunAt: last.begunAt, endedAt: now(), folder: copyOf(slot.backup) }
     writeNote(join(this.notes, 'process-killed'), 'backup', moment)
+  }
+
+  /** Kills the next process whose statement reaches a gate in the database, and starts it again. */
+  async crashAt(gate: Gate): Promise<void> {
+    const restart = (slot: Slot) => () => this.crash(slot).then(() => this.start(slot))
+    const victims = new Map(this.slots.map((slot) => [`${slot.process?.by}`, restart(slot)]))
+    const killing = (this.database as Database).killAt(gate, victims, this.random(3) > 0)
+    await this.watch(`the kill at a ${gate}`, killing)
   }
 
   /** Closes a process's stores, and checks that it then holds no more than before it opened them. */
@@ -313,10 +342,11 @@ export class Run {
   /** With all processes stopped: damages and repairs a store, may swap one for its backup or an empty directory, and adds new keys. */
   async maintain(): Promise<void> {
     await this.#damageAndRepair(this.pick(this.folders))
-    if (hasZstd) await this.#damageAndFetch(this.pick(this.folders))
+    if (this.hasBuckets) await this.#damageAndFetch(this.pick(this.folders))
     const [folder, choice] = [this.pick(this.folders), this.random(3)]
     if (choice === 0) await this.#restore(folder)
-    if (choice === 1 && hasZstd) this.#replace(folder, temporaryFolder(), 'start from the bucket')
+    if (choice === 1 && this.hasBuckets)
+      this.#replace(folder, temporaryFolder(), 'start from the bucket')
     this.keys.unshift(generateKey())
     this.masterKeys.unshift(generateKey())
   }
@@ -398,6 +428,7 @@ export class Run {
   async end(): Promise<void> {
     this.#toServer?.close()
     for (const slot of this.slots) if (slot.process) await this.kill(slot)
+    await this.database?.stop()
   }
 }
 

@@ -16,6 +16,7 @@ const schemas = {
   readdressed: z.object({ member: z.string(), email: quoting, previous: z.string() }),
   mailed: z.object({ before: z.number() }).optional(),
   deposited: z.object({ before: z.number(), cents: z.number() }),
+  booked: z.object({ step: z.number() }),
   sampled: z.object({ place: z.string() }),
   removed: z.undefined(),
   ...Object.fromEntries(

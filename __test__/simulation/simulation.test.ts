@@ -7,10 +7,12 @@ import { expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { IS_LINUX } from '../cluster/children.js'
 import { folders, removeFolders } from '../helpers/cleanup.js'
+import { hasPostgres } from '../helpers/journal-servers.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { disturbancesOf } from './disturbances.js'
+import { HOME } from './domain.mjs'
 import { hasZstd } from './files.mjs'
 import { EXPECTED_WARNINGS, Judge } from './judge.js'
 import { checkProblems } from './problems-check.js'
@@ -31,7 +33,7 @@ async function simulate(run: Run): Promise<void> {
   const rounds = run.seed % 4 === 0 ? MOST_ROUNDS : 1
   const disturbances = Array.from({ length: rounds }, () => disturbancesOf(run, IS_FULL)).flat()
   const half = Math.ceil(disturbances.length / 2)
-  if (run.way !== 'nodes' && run.random(2) === 0) await run.convertOlderStore()
+  if (!run.hasNodes && run.random(2) === 0) await run.convertOlderStore()
   for (const part of [disturbances.slice(0, half), disturbances.slice(half)]) {
     await run.startAll()
     for (const disturb of part) {
@@ -61,10 +63,13 @@ async function simulate(run: Run): Promise<void> {
     run.slots[0] as Slot,
     `await work.backUp(...${JSON.stringify([backup, vaultBackup])})`,
   )
+  if (run.database) await run.watch('the pruning', run.database.pruned())
   await run.closeAll()
 
-  const fromBucket = hasZstd && run.random(2) === 0
-  const vault = await Store.open(fromBucket ? await run.buckets.restore(run.vault) : vaultBackup)
+  const fromBucket = run.hasBuckets && run.random(2) === 0
+  const vault = run.database
+    ? await Store.open({ journal: run.database.journal(`${HOME.name}/vault`) })
+    : await Store.open(fromBucket ? await run.buckets.restore(run.vault) : vaultBackup)
   await new Judge(run, vault).checkAll(backup).finally(() => vault.close())
 }
 
@@ -76,7 +81,7 @@ function keepFiles(): string {
   return kept
 }
 
-test.runIf(IS_LINUX).each(WAYS)(
+test.runIf(IS_LINUX).each(WAYS.filter((way) => way !== 'home' || (hasPostgres && hasZstd)))(
   'all features hold together: %s',
   async (way) => {
     const counts: Record<string, number> = {}
