@@ -6,6 +6,7 @@ import { setTimeout } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { generateKey, Store } from '../../index.js'
+import { homeOf, JOURNAL_HOME } from '../../src/base/journal-home.js'
 import { natsJournal } from '../../src/journals/nats.js'
 import { atEnd } from '../helpers/cleanup.js'
 import { tetralog } from '../helpers/command.js'
@@ -56,6 +57,30 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
     await alone.close()
     await home.open({ folder })
     expect(await entitiesOf(await home.open())).toEqual(['a', 'b'])
+  })
+
+  test('is whole too if the first opening of that directory was interrupted', SLOW, async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    const alone = await Store.open(folder)
+    await alone.append(event('a'))
+    await alone.close()
+    const journal = home.journal()
+    const failing = { ...homeOf(journal), publish: () => Promise.reject(new Error('killed')) }
+    await failureOf(
+      Store.open(folder, { journal: { ...journal, [JOURNAL_HOME]: failing } as never }),
+    )
+    await home.open({ folder })
+    expect(await home.baseBytes()).toBeGreaterThan(0)
+    expect(await entitiesOf(await home.open())).toEqual(['a'])
+  })
+
+  test('names the privileges that its role lacks', async () => {
+    const home = await newHome()
+    await home.database.pool.query(`CREATE ROLE powerless LOGIN PASSWORD 'pw'`)
+    const url = home.database.url.replace(/\/\/.*@/, '//powerless:pw@')
+    await (await home.open()).close()
+    const { message } = await failureOf(home.open({ url, journalTimeoutMs: 1 }))
+    expect(message).toContain('GRANT SELECT')
   })
 
   for (const shared of [false, true])
@@ -337,7 +362,7 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
         code: 0,
         stderr: '',
       })
-      await home.open({ folder: backup, name: 'next', encryption })
+      await home.open({ folder: backup, name: 'next' })
       const replica = () =>
         home.open({ name: 'next', encryption }).then((one) => nameOf(one, 'ada'))
       await expect.poll(replica, WAIT).toEqual({ name: 'ada' })
@@ -346,6 +371,23 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
       await using alone = await Store.open(second, { encryption })
       await register(alone, 'bob')
       expect(await nameOf(alone, 'ada')).toEqual({ name: 'ada' })
+    })
+
+    test('which is not created for a store that has another', SLOW, async () => {
+      const [home, folder, vaultFolder] = [await newHome(), temporaryFolder(), temporaryFolder()]
+      const encryption = { keys: generateKey(), personal }
+      const vault = await Store.open(vaultFolder)
+      const alone = await Store.open(folder, { encryption: { ...encryption, vault } })
+      await register(alone as Store, 'ada')
+      await alone.close()
+      await vault.close()
+      expect(await failureOf(home.open({ folder, encryption }))).toMatchObject({
+        code: 'ERR_KEY',
+        message: expect.stringContaining('move it into the database'),
+      })
+      expect(await home.last('shop/vault')).toBe(0)
+      await (await home.open({ folder: vaultFolder, name: 'shop/vault' })).close()
+      expect(await nameOf(await home.open({ encryption }), 'ada')).toEqual({ name: 'ada' })
     })
 
     test('which a copy without it, and a bucket, are refused for', async () => {

@@ -1,6 +1,7 @@
 // Reminds operators that the files of a store are not enough to read its encrypted events.
 
 import { newestEnvelopeBound } from '../features/encryption/envelope-bound.js'
+import { usesDefaultVault } from '../open/default-vault.js'
 import { contextOf, type Store } from '../store.js'
 
 const ADVICE =
@@ -11,6 +12,8 @@ const ADVICE =
  * because the engine then knows the answer without reading the log again.
  */
 export async function vaultNote(store: Store, entity?: string): Promise<string | undefined> {
+  // A backup takes the default vault along.
+  if (await usesDefaultVault(contextOf(store, 'verify'))) return undefined
   if (entity !== undefined) {
     for await (const { subject } of store.stream(entity))
       if (subject !== undefined) return `The entity has encrypted events. ${ADVICE}`

@@ -16,6 +16,7 @@ import {
   behind,
   foreignJournal,
   isUnavailable,
+  nameInUse,
   nameOf,
   pruned,
   unavailable,
@@ -147,7 +148,7 @@ export async function findAppliedIndex(context: NodeContext): Promise<AppliedInd
   if (!fits) {
     await native.mark(log.isMarked)
     if (beginning.store !== store)
-      throw foreignJournal(
+      throw (log.isMarked ? foreignJournal : nameInUse)(
         journal,
         `belongs to the store ${beginning.store}, and ${context.directory} has the store ${store}`,
       )

@@ -76,7 +76,11 @@ export class NodeConditions {
   }
 
   ofSilentNodes(view: View): Problem[] {
-    return this.#others(view, true).map(([node, { host, at }]) => ({
+    // A temporary node that has ended is about to be removed.
+    const silent = this.#others(view, true).filter(
+      ([, { isTemporary, run }]) => !(isTemporary && this.#members.ended.has(run)),
+    )
+    return silent.map(([node, { host, at }]) => ({
       code: 'UNKNOWN',
       name: `node ${node}`,
       message: `The node ${node} (${host}) has not reported since ${new Date(at).toISOString()}, so its problems are unknown. Check that it runs and reaches the journal. If it is gone for good, remove it with removeNode().`,

@@ -60,7 +60,11 @@ export function withAdvice(error: unknown, advice: string): JournalError {
 export function notCurrent(cause: Error): JournalError {
   const { reason, message } = problemOf(cause)
   const { item } = cause as JournalError
-  return journalError(reason === 'local' ? 'behind' : reason, `${message} ${READ_LOCALLY}`, item)
+  return journalError(
+    reason === 'local' ? 'behind' : reason,
+    `${message.replace(/\.?$/, '.')} ${READ_LOCALLY}`,
+    item,
+  )
 }
 
 /** A request needs newer data than this node has, and the node cannot catch up. */
@@ -101,6 +105,15 @@ export function foreignJournal(journal: Journal, what: string): JournalError {
   return journalError(
     'changed',
     `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Recreate', 'recreate')} Otherwise give each store a name of its own.`,
+    1,
+  )
+}
+
+/** A store that is no node cannot start a journal, because another store has. The directory may be its only copy. */
+export function nameInUse(journal: Journal, what: string): JournalError {
+  return journalError(
+    'changed',
+    `${nameOf(journal)} ${what}. Nothing was changed. To move this store in, use a name that was never used, or first remove the other store from the journal. To join that store instead, use an empty directory.`,
     1,
   )
 }

@@ -18,6 +18,7 @@ import type { Problem } from '../types/index.js'
 import { BaseUpload, readBase, type StoredBase } from './base.js'
 import type { AppliedIndex, KeyedJournal } from './chain.js'
 import { isAhead, unavailable } from './errors.js'
+import { decodeItem } from './items.js'
 import type { LeaseManager } from './leases.js'
 import type { Members } from './members.js'
 import type { Node } from './node.js'
@@ -36,7 +37,7 @@ const REPLAY_BYTES = 64 << 20
 const OTHERS_WAIT = 1.25
 /** Closing waits this long for a running upload, or processes that run only briefly would never finish one. */
 const CLOSING_MS = 5000
-/** How long `problems()` waits for the first look at the base. */
+/** How long opening and `problems()` wait for a read that tells whether the base is missing. */
 const FIRST_LOOK_MS = 2000
 
 /** What a `Home` needs of its cluster. */
@@ -108,17 +109,29 @@ export class Home {
   }
 
   /**
-   * Makes the first check, once the node has caught up. If the store has just started the journal, the directory is its
-   * only copy, so this waits for the base.
+   * Makes the first check, once the node has caught up. If this node has started the journal from an existing store, its
+   * directory is the only copy until there is a base. So it waits for that, also if an earlier attempt was interrupted.
    */
   async start(isFirstStart: boolean): Promise<void> {
-    const mayBeOnlyCopy = isFirstStart && this.isInUse && this.#cluster.node.failure === undefined
+    const { node } = this.#cluster
+    const mayBeOnlyCopy =
+      this.isInUse &&
+      node.failure === undefined &&
+      (isFirstStart || (node.hasCaughtUp && (await this.#hasStartedJournal())))
     if (mayBeOnlyCopy && (await this.#look()).start === undefined) {
       await this.#cluster.report()
       await this.#checking?.catch(() => {})
       await this.#check()
     }
     this.#task.wake()
+  }
+
+  /** An existing directory also opens during an outage, so a failure counts as no. */
+  async #hasStartedJournal(): Promise<boolean> {
+    const reading = this.#keyed.journal.read(0, FIRST_ITEM).catch(() => [])
+    const [first] = await within(FIRST_LOOK_MS, reading, [])
+    const item = first?.n === 1 ? decodeItem(first.item, this.#keyed.keys) : undefined
+    return typeof item === 'object' && item.author === this.#cluster.members.id
   }
 
   async stop(): Promise<void> {

@@ -38,6 +38,7 @@ async function create(run: Run): Promise<void> {
     if ((await run(EXISTS)).length > 0) return
     throw new Error(
       `the table tetralog_journal is missing, and could not be created: ${reasonOf(error)}`,
+      { cause: error },
     )
   }
 }

@@ -4,41 +4,61 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { isRecord } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
+import { invalidArgument, keyError } from '../base/errors.js'
 import { homeOf } from '../base/journal-home.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import { DEFAULT_VAULT, NOTE_DEFAULT_VAULT } from '../cluster/calls.js'
 import { Members } from '../cluster/members.js'
+import { READ_BINDING } from '../features/encryption/calls.js'
 import { backUp } from '../features/transfer/backup.js'
 import type { CheckedBackup } from '../features/transfer/options.js'
 import { closeStore } from '../log/close.js'
 import type { StoreContext } from '../log/context.js'
 import type { Backup } from '../types/index.js'
+import { withHome } from './from-base.js'
 import { type OpenOptions, storeOptions } from './options.js'
 import { openPath } from './path.js'
 
 export const VAULT_FOLDER = '.vault'
+const VAULT_IS_ELSEWHERE =
+  "The store already has a vault, but the database has none for it. Pass that vault as encryption.vault, or move it into the database: open its directory once with postgresJournal() and the name 'NAME/vault'."
 
-/** Opens the default vault if the options need one. A backup, or a node that has left its cluster, has it without a journal. */
-export async function openDefaultVault(
+/** Whether the program has encryption, and relies on the default vault. Without a journal, only a directory can have one. */
+export function needsDefaultVault(
   directory: string,
-  { encryption, node, bucket, create, readOnly, shared, lockTimeoutMs, signal }: OpenOptions,
-): Promise<StoreContext | undefined> {
-  if (!isRecord(encryption) || Reflect.get(encryption, 'vault') !== undefined) return undefined
+  { encryption, node, bucket }: OpenOptions,
+): boolean {
+  if (!isRecord(encryption) || Reflect.get(encryption, 'vault') !== undefined) return false
   const path = join(directory, VAULT_FOLDER)
+  if (node === undefined ? !existsSync(path) : homeOf(node.journal) === undefined) return false
+  if (bucket === undefined) return true
+  const vault = node
+    ? "Store.open('./vault', { journal: postgresJournal({ connectionString, name: 'NAME/vault' }), bucket })"
+    : `Store.open('${path}', { bucket })`
+  throw invalidArgument(
+    'options.encryption.vault',
+    `is needed with a bucket, which would not get the default vault. Open that with a prefix of its own, as in ${vault}`,
+  )
+}
+
+/** A node without keys follows the vault that its directory has, so that this reaches the database, and loses erased keys. */
+export const followsDefaultVault = (
+  directory: string,
+  { encryption, node }: OpenOptions,
+): boolean =>
+  encryption === undefined &&
+  node !== undefined &&
+  homeOf(node.journal) !== undefined &&
+  existsSync(join(directory, VAULT_FOLDER))
+
+/** Opens the default vault of an open store. It is created only if the store has never used another. */
+export async function openDefaultVault(
+  store: StoreContext,
+  { node, readOnly, shared, lockTimeoutMs, signal }: OpenOptions,
+): Promise<StoreContext> {
+  const path = join(store.path as string, VAULT_FOLDER)
   const home = node && homeOf(node.journal)
-  if (node === undefined ? !existsSync(path) : home === undefined) return undefined
-  if (bucket !== undefined) {
-    const vault = node
-      ? "Store.open('./vault', { journal: postgresJournal({ connectionString, name: 'NAME/vault' }), bucket })"
-      : `Store.open('${path}', { bucket })`
-    throw invalidArgument(
-      'options.encryption.vault',
-      `is needed with a bucket, which would not get the default vault. Open that with a prefix of its own, as in ${vault}`,
-    )
-  }
-  const mayCreate = node !== undefined && (create || existsSync(join(directory, 'MANIFEST')))
-  const given = { create: mayCreate, readOnly, shared, lockTimeoutMs, signal }
+  const given = { create: node !== undefined, readOnly, shared, lockTimeoutMs, signal }
   const journal = home?.vault()
   const options = storeOptions({
     ...given,
@@ -46,6 +66,11 @@ export async function openDefaultVault(
     journalTimeoutMs: node?.timeoutMs,
     reads: node?.reads,
   })
+  // The binding is read first, because another node may create the vault and bind it at any moment.
+  if (home && !existsSync(path) && (await store.writer.call(READ_BINDING, '')) !== undefined)
+    await withHome(options, async ({ journal }) => {
+      if ((await journal.last()) === 0) throw keyError('vault', VAULT_IS_ELSEWHERE)
+    })
   const isTemporary = node?.isTemporary
   return await openPath(path, {
     ...options,
@@ -54,13 +79,14 @@ export async function openDefaultVault(
 }
 
 /** Records which vault a node's program uses, so that processes without the keys know what a backup needs. */
-export async function noteVault(
-  { state, writer }: StoreContext,
-  isDefault: boolean,
-): Promise<void> {
-  const wasDefault = (await state.get('node', DEFAULT_VAULT)) !== undefined
-  if (wasDefault !== isDefault) await writer.call(NOTE_DEFAULT_VAULT, isDefault)
+export async function noteVault(store: StoreContext, isDefault: boolean): Promise<void> {
+  if ((await usesDefaultVault(store)) !== isDefault)
+    await store.writer.call(NOTE_DEFAULT_VAULT, isDefault)
 }
+
+/** A state log that cannot be read is reported by the caller's own work. */
+export const usesDefaultVault = async ({ state }: StoreContext): Promise<boolean> =>
+  (await state.get('node', DEFAULT_VAULT).catch(() => undefined)) !== undefined
 
 async function lastReportIn({ state }: StoreContext): Promise<number> {
   const members = new Members(state, '', undefined)
@@ -77,12 +103,10 @@ export async function withDefaultVault<T>(
   call: string,
   work: (vault: StoreContext) => Promise<T>,
 ): Promise<T | undefined> {
-  const { path, session, state, defaultVault } = store
+  const { path, session, defaultVault } = store
   if (defaultVault !== undefined) return await work(defaultVault)
   if (path === undefined || session.keys !== undefined) return undefined
-  // A state log that cannot be read is reported by the call itself.
-  if ((await state.get('node', DEFAULT_VAULT).catch(() => undefined)) === undefined)
-    return undefined
+  if (!(await usesDefaultVault(store))) return undefined
   const refusal = () =>
     invalidArgument(
       call,

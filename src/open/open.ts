@@ -16,7 +16,12 @@ import type { StoreContext } from '../log/context.js'
 import type { NodeSettings } from '../log/node-settings.js'
 import type { StoreOptions } from '../types/index.js'
 import { admitted } from './admitting.js'
-import { noteVault, openDefaultVault } from './default-vault.js'
+import {
+  followsDefaultVault,
+  needsDefaultVault,
+  noteVault,
+  openDefaultVault,
+} from './default-vault.js'
 import { type ContextOf, openEncrypting } from './encryption.js'
 import { withHome } from './from-base.js'
 import { type OpenOptions, storeOptions } from './options.js'
@@ -89,18 +94,31 @@ async function openIn(
   options: OpenOptions,
   contextOf: ContextOf,
 ): Promise<StoreContext> {
-  const vault = await openDefaultVault(directory, options)
-  let store: StoreContext | undefined
+  const openFiles = (checked: OpenOptions) =>
+    openWithKeys(directory, checked, (keyed) => openPath(directory, keyed))
+  const isDefault = needsDefaultVault(directory, options)
+  const { encryption, ...withoutKeys } = options
+  // The default vault comes second, because only the store can tell whether it may be created.
+  const store = await (isDefault
+    ? openFiles(withoutKeys)
+    : openEncrypting(directory, options, contextOf, openFiles))
   try {
-    store = await openEncrypting(
-      directory,
-      vault ? { ...options, encryption: { ...(options.encryption as object), vault } } : options,
-      (value) => (value === vault ? vault : contextOf(value)),
-      (checked) => openWithKeys(directory, checked, (keyed) => openPath(directory, keyed)),
-    )
-    if (options.node && options.encryption) await noteVault(store, vault !== undefined)
+    if (isDefault || followsDefaultVault(directory, options)) {
+      const vault = await openDefaultVault(store, options)
+      store.defaultVault = vault
+      store.shutdown.afterwards.push(() => closeStore(vault))
+      const withVault = { ...options, encryption: { ...(encryption as object), vault } }
+      if (isDefault)
+        await openEncrypting(
+          directory,
+          withVault,
+          () => vault,
+          async () => store,
+        )
+    }
+    if (options.node && encryption) await noteVault(store, isDefault)
   } catch (error) {
-    for (const opened of [store, vault]) if (opened) await closeStore(opened).catch(() => {})
+    if (!store.session.closed) await closeStore(store).catch(() => {})
     throw error
   }
   const { node } = options
@@ -113,8 +131,5 @@ async function openIn(
         contextOf,
       )
     }
-  if (vault === undefined) return store
-  store.defaultVault = vault
-  store.shutdown.afterwards.push(() => closeStore(vault))
   return store
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { getuid } from 'node:process'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
 import { fromNative, fromSystem } from '../base/errors.js'
-import { clearInterval, setInterval } from '../base/platform.js'
+import { clearInterval, dateNow, setInterval } from '../base/platform.js'
 import { TIMEOUTS } from '../base/timeouts.js'
 import type { StoreContext } from '../log/context.js'
 import { AHEAD_FILE, setAsideProblem } from '../log/former-copies.js'
@@ -18,6 +18,7 @@ import { VAULT_FOLDER } from './default-vault.js'
 const PREFIX = 'tetralog-node-'
 /** The store is one level down, so that the folder's own lock lasts while the store's passes from thread to thread. */
 const STORE = 'store'
+const NEW_MS = 60_000
 
 export interface TemporaryDirectory {
   readonly path: string
@@ -65,9 +66,10 @@ async function removeAbandoned(parent: string): Promise<string[]> {
   for (const name of names.filter((one) => one.startsWith(PREFIX))) {
     const folder = join(parent, name)
     const found = await lstat(folder).catch(() => undefined)
-    // A folder gets its store only once it is locked.
     const isOwn = found?.isDirectory() && found.uid === (getuid?.() ?? found.uid)
-    if (!isOwn || !existsSync(join(folder, STORE))) continue
+    if (!found || !isOwn) continue
+    // A new folder is locked a moment after it is made, and gets its store only then.
+    if (!existsSync(join(folder, STORE)) && dateNow() - found.mtimeMs < NEW_MS) continue
     const lock = await lockDirectory(folder).catch(() => undefined)
     if (lock !== undefined) kept.push(...(await removeUnlessAhead(folder, lock)))
   }

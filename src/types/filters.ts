@@ -111,24 +111,25 @@ type FilterAdvice<Star extends string | 0, Key extends PropertyKey> =
           ? `write nested objects instead of '${Key}', or a backslash before the dot`
           : never)
 
+/** Accepts anything if there is no advice. Otherwise the compiler's error shows it. `Texts` is where it infers from. */
+type Refusal<Advice, Texts> = [Advice] extends [never]
+  ? NonNullable<unknown>
+  : { readonly mistake: Advice } & Texts
+
 /**
  * Refuses an entity that ends in `*`, a name with a dot and an operator, if they are written out. It accepts anything else.
  * Only those texts are inferred, and not the whole filter, because the compiler could not check that in generic code.
  */
-export type FilterCheck<Star extends string | 0, Key extends PropertyKey> = [
+export type FilterCheck<Star extends string | 0, Key extends PropertyKey> = Refusal<
   FilterAdvice<Star, Key>,
-] extends [never]
-  ? NonNullable<unknown>
-  : { readonly mistake: FilterAdvice<Star, Key> } & (`${Star}*` | OneOrMore<FilterTexts<Star, Key>>)
+  `${Star}*` | OneOrMore<FilterTexts<Star, Key>>
+>
 
 /** Like {@link FilterCheck}, for the options of an append. */
-export type ConditionCheck<Star extends string | 0, Key extends PropertyKey> = [
+export type ConditionCheck<Star extends string | 0, Key extends PropertyKey> = Refusal<
   FilterAdvice<Star, Key>,
-] extends [never]
-  ? NonNullable<unknown>
-  : { readonly mistake: FilterAdvice<Star, Key> } & {
-      readonly unless?: OneOrMore<{ readonly match: OneOrMore<FilterTexts<Star, Key>> }>
-    }
+  { readonly unless?: OneOrMore<{ readonly match: OneOrMore<FilterTexts<Star, Key>> }> }
+>
 
 /**
  * Selects events. An event must match every key of the filter. Where a key has an array, the event must match one of

@@ -32,5 +32,6 @@ export interface TransactionClient {
  * they were passed or decided, before any schema has changed them. It throws to roll everything back.
  */
 export type TransactionFunction<Events extends EventType = AnyEvents> = {
+  /** Runs the statements. The transaction commits once its promise is fulfilled. */
   run(sql: TransactionClient, events: readonly NewEvent<StoreEvents<Events>>[]): unknown
 }['run']

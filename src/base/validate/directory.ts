@@ -15,6 +15,12 @@ export function directoryOf(path: unknown, argument = 'path'): string {
   }
   if (text === '') throw invalidArgument(argument, "is empty: '.' is the current directory")
   if (text.includes('\0')) throw invalidArgument(argument, 'has a NUL character, which no path has')
+  // The message must not quote it, because it may have a password.
+  if (/^postgres(ql)?:\/\//.test(text))
+    throw invalidArgument(
+      argument,
+      'is the URL of a database, not a directory: write Store.open({ journal: postgresJournal({ connectionString, name }) })',
+    )
   const mistake = mistakenPath(text)
   // An odd name is accepted if such a directory exists.
   if (mistake !== undefined && !existsSync(text)) {

@@ -1,8 +1,6 @@
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { directoryOf } from '../../base/validate/directory.js'
 import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
-import { backUpWithVault, VAULT_FOLDER } from '../../open/default-vault.js'
+import { backUpWithVault } from '../../open/default-vault.js'
 import { contextOf } from '../../store.js'
 import { BUCKET } from '../buckets.js'
 import { askWriter, savedIndexOf } from '../cluster/status.js'
@@ -45,7 +43,7 @@ prune its journal.`,
       )
       // A cluster prunes its journal only as far as a backup reaches, so report this one.
       if (appliedIndex) await askWriter(store, (node) => node.call(NOTE_BACKUP, appliedIndex))
-      const note = existsSync(join(target, VAULT_FOLDER)) ? undefined : await vaultNote(store)
+      const note = await vaultNote(store)
       const { position, bytes, copied } = result
       const sizes = `${size(copied)} of ${size(bytes)} were new`
       await terminal.result(`${target} has everything up to position ${position}; ${sizes}`, result)
