@@ -2,12 +2,15 @@
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
 import { connect } from '../../src/client/index.js'
+import { compactFiles } from '../../src/features/deletion/compact-files.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
+import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { forceExpiry } from '../helpers/retention.js'
-import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { bearer, served, TOKENS, tokensFile } from './servers.js'
 
 const JOB = { entity: 'queue', fact: 'job' }
@@ -72,27 +75,112 @@ test.each(['reset', 'delete'])('an acknowledgement does not outlast a %s', async
   expect(await lossesIn(store)).toEqual(['jobs 2 events'])
 })
 
-test('a count that a compaction has lowered stays acknowledged, and hides no new loss', async () => {
-  const store = await withLoss(await openStore(temporaryFolder()), 5)
+/** Only purges the files, as a compaction that is killed before it returns does. */
+const purge = (store: Store) => {
+  const { session } = embeddedContextOf(store)
+  return compactFiles(session, 'all', session.native.deletionEpoch, {})
+}
+
+/** The compaction leaves one of the five acknowledged events to be counted. */
+async function withPurgedLoss(store: Store): Promise<Store> {
+  await withLoss(store, 5)
   await store.consumers.acknowledgeMissed('jobs', 5)
-  await store.compact()
+  await purge(store)
+  return store
+}
+
+const ONE_MORE = ['jobs 6 events, 5 of them acknowledged']
+
+test('an acknowledged loss stays acknowledged after a purge', async () => {
+  const store = await withPurgedLoss(await openStore(temporaryFolder()))
+  expect(await store.problems()).toEqual([])
+  await store.consumers.receive('jobs')
+  await store.append({ entity: 'other', fact: 'noted' })
+  await forceExpiry(store, { match: { fact: 'noted' }, maxCount: 0 })
+  expect(await store.consumers.get('jobs')).toMatchObject({ missed: 5, acknowledgedMissed: 5 })
+})
+
+test.each([
+  ['a store', () => openStore(temporaryFolder())],
+  ['a node', async () => (await twoNodes()).a.store],
+])('after a purge, %s lists a later loss of any size', { tags: 'slow' }, async (_, open) => {
+  const store = await withPurgedLoss(await open())
+  await lose(store, 4)
+  expect(await lossesIn(store)).toEqual(ONE_MORE)
+  await purge(store)
+  expect(await lossesIn(store)).toEqual(ONE_MORE)
+  await store.consumers.acknowledgeMissed('jobs', 6)
   expect(await lossesIn(store)).toEqual([])
-  await lose(store, 1)
-  const { missed = 0 } = (await store.consumers.get('jobs')) ?? {}
-  expect(missed).toBeLessThan(5)
-  expect(await lossesIn(store)).toEqual([
-    `jobs ${missed} events, ${missed - 1} of them acknowledged`,
-  ])
-  await store.consumers.acknowledgeMissed('jobs', missed)
+})
+
+test('the restart of a pull consumer that had read past purged events hides no loss', async () => {
+  const folder = temporaryFolder()
+  const first = await openStore(folder)
+  await first.consumers.create('jobs', MATCH, { from: 'start' })
+  await first.close()
+  const second = await openStore(folder)
+  await second.append([{ ...JOB, entity: 'kept' }, ...Array(5).fill(JOB)])
+  await forceExpiry(second, { match: JOB, maxCount: 0 })
+  await second.consumers.receive('jobs')
+  await second.consumers.acknowledgeMissed('jobs', 5)
+  await second.compact()
+  await second.close()
+  const store = await openStore(folder)
+  expect(await lossesIn(store)).toEqual([])
+  await store.append(Array(4).fill(JOB))
+  await forceExpiry(store, { match: JOB, maxCount: 0 })
+  expect(await lossesIn(store)).toHaveLength(1)
+})
+
+test('after a purge, an event that expires while it is parked is listed', async () => {
+  const store = await withPurgedLoss(await openStore(temporaryFolder()))
+  await store.append({ ...JOB, entity: 'waiting' })
+  const deliveries = await store.consumers.receive('jobs')
+  await store.consumers.settle('jobs', { park: deliveries.map(({ lease }) => lease) })
+  await forceExpiry(store, { match: MATCH, maxCount: 0 })
+  await store.compact()
+  await expect.poll(() => lossesIn(store)).toEqual(ONE_MORE)
+})
+
+test('after a purge, an event that cannot be decrypted is listed', async () => {
+  allowWarnings('EVENT_UNDECRYPTABLE')
+  const options = { from: 'start', order: 'log' } as const
+  const [{ store }, { store: other }] = [await encryptingStore(), await encryptingStore()]
+  await store.consume('jobs', MATCH, () => {}, options).then((one) => one.close())
+  await lose(store, 5)
+  await store.consumers.acknowledgeMissed('jobs', 5)
+  await purge(store)
+  await store.append(secretOf('ada', 1))
+  await other.append({ ...JOB, payload: 1, encrypt: { subject: 'stranger' } })
+  const foreign = await other.event(0)
+  await store.append({ ...JOB, contentType: foreign?.contentType, payload: foreign?.bytes() })
+  await using consumer = await store.consume('jobs', MATCH, ({ payload }) => void payload, options)
+  await consumer.upTo()
+  await expect.poll(() => lossesIn(store)).toEqual(ONE_MORE)
+})
+
+test('after a purge, an event that a repair has given up is listed', { tags: 'slow' }, async () => {
+  const folder = temporaryFolder()
+  const first = await withPurgedLoss(await openStore(folder))
+  for (const payload of ['before', 'a payload to be destroyed', 'after'])
+    await first.append({ ...JOB, payload })
+  await first.close()
+  overwrite(folder, 'a payload to be destroyed')
+  expect(await tetralog(['repair', folder, '--yes'])).toMatchObject({ code: 0 })
+  const store = await openStore(folder)
+  expect(await lossesIn(store)).toEqual(ONE_MORE)
+  await store.consumers.receive('jobs')
+  expect(await lossesIn(store)).toEqual(ONE_MORE)
+  await store.consumers.acknowledgeMissed('jobs', 6)
   expect(await lossesIn(store)).toEqual([])
 })
 
 test.each([false, true])('a compaction acknowledges no loss (shared: %s)', async (shared) => {
   const store = await withLoss(await openStore(temporaryFolder(), { shared }))
-  await store.consumers.acknowledgeMissed('jobs', 2)
   await lose(store, 3)
+  await store.consumers.acknowledgeMissed('jobs', 2)
   await store.compact()
-  expect(await lossesIn(store)).toEqual(['jobs 2 events'])
+  expect(await lossesIn(store)).toEqual(['jobs 5 events, 2 of them acknowledged'])
 })
 
 test('what had expired before a consumer began at the start is no problem', async () => {

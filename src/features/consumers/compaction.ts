@@ -11,7 +11,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { FencingToken, NewValue } from '../../log/writer.js'
 import { type FilterTerms, withoutTerms } from '../snapshots/filter-terms.js'
 import type { ConsumerContext } from './context.js'
-import { erasePeriods } from './ownership/handover.js'
+import { applyNote, erasePeriods } from './ownership/handover.js'
 import { withoutDeleted } from './state/erasure.js'
 import { countExpiredOfKey, type KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
@@ -116,8 +116,10 @@ async function rewrite(
   else if (owner !== consumer.owner) await save({})
   let { missed = 0 } = consumer
   for await (const page of outdatedKeys(context, name, consumer)) {
-    for (const count of await Promise.all(page.map((one) => expiredOf(context, consumer, one))))
-      missed += count
+    const counts = await Promise.all(page.map((one) => expiredOf(context, consumer, one)))
+    const note = { missed: counts.reduce((sum, count) => sum + count, 0) }
+    if (note.missed > 0) await applyNote(state, { name, since: consumer.since, note })
+    missed += note.missed
     const keys = page.map(({ key, left }): NewValue => {
       const value = left && encodeKey(left, consumer.since)
       return { kind: 'waiting', name: keyRecordName(name, key), value, dependsOn: -1 }

@@ -10,7 +10,7 @@ import type { ConsumerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { isImpersonal } from './encrypted-errors.js'
-import { readHandover } from './ownership/handover.js'
+import { newestDamaged, readHandover, withDamage } from './ownership/handover.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
 import { MAX_NAMES, revealErrors } from './revealing.js'
@@ -98,16 +98,20 @@ async function infoOf(
     events + (await countMissed(session, filters, { after: upTo }))
   // A pull consumer reads ahead without workers, and would notice a loss among those events only when one asks.
   const ifStopped = own && !running ? await countAfter(savedMissed(record)) : 0
-  const missedInAll = Math.max(await countAfter(missed), ifStopped)
-  const { acknowledged = 0 } =
-    missedInAll > 0 ? await readHandover(context.state, name, record.since) : {}
+  const inLog = Math.max(await countAfter(missed), ifStopped)
+  const { acknowledged = 0, counted = 0 } =
+    inLog > 0 || session.native.hasExpired
+      ? withDamage(
+          await readHandover(context.state, name, record.since),
+          await newestDamaged(session, filters, record.after),
+        )
+      : {}
   return {
     name,
     position: order === 'log' ? done : position,
     lag: Math.max(head - done, 0) + (progress.overdue ?? 0),
-    missed: missedInAll,
-    // A count that has fallen, as after a compaction, would hide new losses behind the old acknowledgement.
-    ...(acknowledged > 0 && acknowledged <= missedInAll && { acknowledgedMissed: acknowledged }),
+    missed: Math.max(inLog, counted),
+    ...(acknowledged > 0 && { acknowledgedMissed: acknowledged }),
     unfinished,
     parked,
     scheduled: progress.scheduled ?? 0,

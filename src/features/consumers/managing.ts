@@ -21,7 +21,7 @@ import type {
 import type { ConsumerContext } from './context.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
-import { applyNote, noteOfStart, removeHandover } from './ownership/handover.js'
+import { applyNote, missedNotes, noteOfStart, removeHandover } from './ownership/handover.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
@@ -251,8 +251,12 @@ function changeStopped<T>(
   return context.owners.whileStopped(name, async (tokens) => {
     const stored = await knownRecord(context.state, name)
     const record = { ...stored, owner: context.owners.revoked(name, stored.owner) }
-    const state = ConsumerState.ofStopped(context, name, record, (saved) =>
-      context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
+    const state = ConsumerState.ofStopped(
+      context,
+      name,
+      record,
+      (saved) => context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
+      missedNotes(context, name, record.since),
     )
     await state.restore()
     // Otherwise the next writer would let a disconnected owner continue from its outdated memory.

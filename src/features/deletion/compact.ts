@@ -13,7 +13,6 @@ import { readStats } from '../../log/stats.js'
 import type { Call } from '../../log/writer.js'
 import { keyId, type NativeCompaction } from '../../native/binding.js'
 import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
-import { keepingAcknowledgements } from '../consumers/missed.js'
 import {
   COMPACT,
   COMPACT_DRY_RUN,
@@ -104,9 +103,7 @@ export async function compactHere(
     for (;;) {
       const { deletionEpoch, unreadable, keptFilters } = await purgeStates(context, signal)
       try {
-        const compacted = await keepingAcknowledgements(context, () =>
-          compactFiles(session, what, deletionEpoch, { signal, onProgress }),
-        )
+        const compacted = await compactFiles(session, what, deletionEpoch, { signal, onProgress })
         return withUnreadable(
           { ...compacted, ...(keptFilters.length > 0 && { keptFilters }) },
           unreadable,

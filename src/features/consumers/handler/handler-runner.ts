@@ -257,7 +257,7 @@ export class HandlerRunner implements DeliveryStrategy {
       this.#crashes.end(event.position, false)
       this.#consumer.retries.defer(key, { ...deferral, failedUpTo })
     } else if (this.#failures.skips(event, error)) {
-      this.#consumer.state.missed++
+      this.#consumer.state.countSkipped()
       this.#succeeded(key, event)
     } else {
       const message = encrypted ?? textOf(error)

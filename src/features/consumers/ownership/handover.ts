@@ -3,11 +3,13 @@
 // the writer.
 
 import { createHash } from 'node:crypto'
+import { fromNative } from '../../../base/errors.js'
 import { stringifyJson } from '../../../base/platform.js'
 import { positionOf } from '../../../log/codec/checkpoint.js'
 import type { StoreContext } from '../../../log/context.js'
 import type { CheckedFilter } from '../../../log/read/checked-filter.js'
 import { countMissed } from '../../../log/read/missed.js'
+import type { Session } from '../../../log/read/session.js'
 import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint } from '../../../types/index.js'
@@ -31,6 +33,12 @@ export interface Handover {
   readonly periods: readonly Period[]
   /** The count of missed events that was last acknowledged. */
   readonly acknowledged?: number
+  /** How many events the consumer has missed at least. It is kept from the first acknowledgement on, and never falls. */
+  readonly counted?: number
+  /** The number of the store's expiries before the last one that was counted. */
+  readonly expiry?: number
+  /** The position of the last event that was counted because it was lost to damage. */
+  readonly damagedAt?: number | undefined
 }
 
 export const filtersIdOf = (filters: readonly CheckedFilter[]): string =>
@@ -89,6 +97,25 @@ export function sendNote(
   return writer.call(NOTE_HANDOVER, { name, since, note }).catch(() => {})
 }
 
+/** Returns a function that adds to a consumer's count of missed events. It sends one note at a time. */
+export function missedNotes(
+  context: StoreContext,
+  name: string,
+  since: string,
+): (count: number) => void {
+  let unsent = 0
+  const send = async (): Promise<void> => {
+    for (let missed = unsent; missed > 0; missed = unsent) {
+      await sendNote(context, name, since, { missed })
+      unsent -= missed
+    }
+  }
+  return (count) => {
+    unsent += count
+    if (unsent === count) void send()
+  }
+}
+
 /**
  * Returns the note for a consumer that begins at a checkpoint, if it needs one. The start of the log means the events
  * that are left, so those that are gone by then count as acknowledged.
@@ -99,12 +126,55 @@ export async function noteOfStart(
   after: Checkpoint | number,
 ): Promise<HandoverNote | undefined> {
   const acknowledged = positionOf(after) < 0 ? await countMissed(session, filters, {}) : 0
-  return acknowledged > 0 ? { acknowledged } : undefined
+  if (acknowledged === 0) return undefined
+  const damagedAt = await newestDamaged(session, filters, after)
+  return { acknowledged, counted: acknowledged, damagedAt }
 }
+
+/** Returns the position of the newest matching event after a checkpoint that a repair has given up. */
+export async function newestDamaged(
+  session: Session,
+  filters: readonly CheckedFilter[],
+  after: Checkpoint | number,
+): Promise<number | undefined> {
+  if (!session.native.hasLost || filters.length === 0) return undefined
+  const spec = session.specOf(filters, { after: positionOf(after) })
+  const found = await session.native.newestLost(spec).catch((error: unknown) => {
+    throw fromNative(error)
+  })
+  return found?.position
+}
+
+/** Adds a loss to the count, if the handover has one. */
+function withLoss(handover: Handover, missed: number, cause?: Partial<Handover>): Handover {
+  const { counted } = handover
+  return counted === undefined ? handover : { ...handover, ...cause, counted: counted + missed }
+}
+
+/** A repair runs without the state log, so its losses are counted by whichever process first finds them. */
+export const withDamage = (handover: Handover, damagedAt: number | undefined): Handover =>
+  damagedAt === undefined || damagedAt === handover.damagedAt
+    ? handover
+    : withLoss(handover, 1, { damagedAt })
 
 function withNote(handover: Handover, note: HandoverNote): Handover {
   const { finished, waiting, periods } = handover
-  if ('acknowledged' in note) return { ...handover, acknowledged: note.acknowledged }
+  if ('acknowledged' in note) {
+    const { acknowledged = 0, counted = 0, damagedAt } = handover
+    return {
+      ...handover,
+      acknowledged: Math.max(acknowledged, note.acknowledged),
+      counted: Math.max(counted, note.counted),
+      damagedAt: note.damagedAt ?? damagedAt,
+    }
+  }
+  if ('missed' in note) return withLoss(handover, note.missed)
+  if ('damagedAt' in note) return withDamage(handover, note.damagedAt)
+  if ('expiry' in note) {
+    // A rule tries again if its expiry has failed.
+    const isListed = note.expiry === handover.expiry && handover.counted !== handover.acknowledged
+    return isListed ? handover : withLoss(handover, 1, note)
+  }
   if ('finished' in note) {
     const all = new Set([...finished, ...note.finished])
     return { ...handover, finished: [...all].slice(-MAX_FINISHED) }
@@ -120,12 +190,14 @@ function withNote(handover: Handover, note: HandoverNote): Handover {
   return { ...handover, waiting: [...others, [id, after] as const].slice(-MAX_FILTER_SETS) }
 }
 
-/** Applies a note in the writer. Applying the same note twice changes nothing. */
+/** Applies a note in the writer. Applying it twice changes nothing, except that it may count a loss twice. */
 export async function applyNote(state: StateLog, { name, since, note }: NamedNote): Promise<void> {
   const record = await readRecord(state, name)
   if (record?.since !== since || ('waits' in note && note.waits === filtersIdOf(record.filters)))
     return
-  await state.change('waiting', handoverName(name), (bytes) =>
-    encodeRecord(withNote(decode(bytes, since), note)),
-  )
+  await state.change('waiting', handoverName(name), (bytes) => {
+    const before = decode(bytes, since)
+    const after = withNote(before, note)
+    return after === before ? bytes : encodeRecord(after)
+  })
 }

@@ -48,13 +48,21 @@ export interface Period {
 /**
  * A change to the handover. `finished` lists events that succeeded. `waits` announces a standby with other filters.
  * `begins` announces that an owner has taken over with new filters. Those two hold the id of those filters.
- * `acknowledged` is the count of missed events that an operator has seen.
+ * `acknowledged` is the count of missed events that an operator has seen, and `counted` the count at that moment. `missed`
+ * adds to the count. `expiry` and `damagedAt` identify a loss of unknown size, which adds one.
  */
 export type HandoverNote =
   | { readonly finished: readonly Checkpoint[] }
   | { readonly waits: string; readonly after: number }
   | { readonly begins: string; readonly ended: Period }
-  | { readonly acknowledged: number }
+  | {
+      readonly acknowledged: number
+      readonly counted: number
+      readonly damagedAt: number | undefined
+    }
+  | { readonly missed: number }
+  | { readonly expiry: number }
+  | { readonly damagedAt: number }
 
 export interface NamedNote {
   readonly name: string

@@ -19,7 +19,15 @@ import type { Job } from '../job.js'
 import { startOfNew } from '../omissions.js'
 import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { refuseSkipping } from '../ownership/filter-changes.js'
-import { filtersIdOf, noteOfStart, readHandover, sendNote } from '../ownership/handover.js'
+import {
+  filtersIdOf,
+  missedNotes,
+  newestDamaged,
+  noteOfStart,
+  readHandover,
+  sendNote,
+  withDamage,
+} from '../ownership/handover.js'
 import {
   type ConsumerRecord,
   type LeasingRecord,
@@ -92,7 +100,8 @@ export async function prepare(
     await writer.call(SAVE_CONSUMER, { ...saved, name, holding: owner.holding })
   }
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
-  const state = new ConsumerState({ context, name, stored, record, limits, write })
+  const onMissed = missedNotes(context, name, since)
+  const state = new ConsumerState({ context, name, stored, record, limits, write, onMissed })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined && record.waiting === undefined) await removeUnusedPages(state)
   const oldKeys = regroups ? await regroup(state, stored) : []
@@ -115,14 +124,17 @@ export async function prepare(
   const ofStart = isFresh && (await noteOfStart(context, filters, after))
   await state.save('always')
   if (ofStart) await sendNote(context, name, since, ofStart)
+  const damagedAt = await newestDamaged(session, filters, after)
+  if (damagedAt !== undefined) await sendNote(context, name, since, { damagedAt })
   if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
   if (regroups) {
     // The new `since` has discarded the handover, which standbys with other filters still need.
     const previous = ended ? [[filtersIdOf(ended.filters), ended.upTo] as const] : []
     for (const [waits, after] of [...handover.waiting, ...previous])
       await sendNote(context, name, since, { waits, after })
-    const { acknowledged } = handover
-    if (acknowledged !== undefined) await sendNote(context, name, since, { acknowledged })
+    const { acknowledged = 0, counted: before = 0 } = withDamage(handover, damagedAt)
+    const counted = before + state.missed - (stored.missed ?? 0)
+    if (acknowledged > 0) await sendNote(context, name, since, { acknowledged, counted, damagedAt })
     for (const key of staleKeys) state.pendingWrites.keys.set(key, undefined)
     await state.save()
   }

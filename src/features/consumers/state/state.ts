@@ -23,6 +23,8 @@ import { Schedule, type ScheduleLimits } from './schedule.js'
 import { WaitingKeys } from './waiting-keys.js'
 
 export interface StateOptions {
+  /** Receives the number of newly missed events that only the consumer's state knows of. */
+  readonly onMissed?: ((count: number) => void) | undefined
   readonly context: StoreContext
   readonly name: string
   /** The record that is in the state log, or undefined for a new consumer. */
@@ -66,6 +68,7 @@ export class ConsumerState {
    * them, so they count as missed only in what is saved.
    */
   readonly #missedIfStopped = new Map<string, number>()
+  readonly #onMissed: StateOptions['onMissed']
   readonly #write: SaveCall
   readonly #saving = new Mutex()
   /** A save that is waiting for the previous one to end. */
@@ -74,18 +77,25 @@ export class ConsumerState {
   #isClosed = false
 
   /** Creates the state of a stopped consumer, to inspect or change it. */
-  static ofStopped(context: StoreContext, name: string, record: ConsumerRecord, write: SaveCall) {
+  static ofStopped(
+    context: StoreContext,
+    name: string,
+    record: ConsumerRecord,
+    write: SaveCall,
+    onMissed?: StateOptions['onMissed'],
+  ) {
     const limits = { concurrency: 0, window: 0, slow: 0 }
-    return new ConsumerState({ context, name, stored: record, record, limits, write })
+    return new ConsumerState({ context, name, stored: record, record, limits, write, onMissed })
   }
 
-  constructor({ context, name, stored, record, limits, write }: StateOptions) {
+  constructor({ context, name, stored, record, limits, write, onMissed }: StateOptions) {
     this.context = context
     this.name = name
     this.record = record
     this.missed = record.missed ?? 0
     this.#stored = stored
     this.#write = write
+    this.#onMissed = onMissed
     const readPage = (page: string): Promise<Uint8Array> => this.#readPage(page)
     this.timers = new DueQueue('timers/', readPage, record.timers)
     this.#retries = new DueQueue('retries/', readPage, record.waiting?.index?.retries)
@@ -171,6 +181,7 @@ export class ConsumerState {
   #pass(key: Key, expired: ExpiredEvents | undefined): void {
     if (!expired?.count || key.loadedTo !== expired.after) return
     this.missed += expired.count
+    this.#reportHidden(expired.count, expired.after)
     key.loadedTo = expired.upTo
     this.waiting.changed.add(key.name)
   }
@@ -180,6 +191,19 @@ export class ConsumerState {
     const window = { after: position - 1, asOf: position }
     const missed = await countMissed(this.context.session, [{}], window)
     this.missed += missed
+    this.#reportHidden(missed, window.after)
+  }
+
+  /** Counts an event that is skipped because it cannot be decrypted. */
+  countSkipped(): void {
+    this.missed++
+    this.#onMissed?.(1)
+  }
+
+  /** Events after the saved checkpoint were counted when they were hidden. */
+  #reportHidden(count: number, after: number): void {
+    if (count > 0 && after < positionOf((this.#stored ?? this.record).after))
+      this.#onMissed?.(count)
   }
 
   /**
@@ -247,8 +271,11 @@ export class ConsumerState {
     for (const [index, name] of names.entries()) {
       const check = checks[index]
       const left = check?.left
+      const before = this.#missedIfStopped.get(name) ?? 0
       this.#missedIfStopped.delete(name)
       if (check !== undefined) this.#apply(check)
+      const added = (this.#missedIfStopped.get(name) ?? 0) - before
+      if (check?.expired !== undefined) this.#reportHidden(added, check.expired.after)
       // An event arrived for the key during the reads, so it needs a record after all.
       if (left === undefined && backlogEndOf(name) > (backlogEnds[index] as number))
         waiting.changed.add(name)
