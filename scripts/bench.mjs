@@ -20,6 +20,7 @@ const SUITES = {
   trust: suite('protected stores and encrypted payloads', 'trust'),
   link: suite('shared directories, and clients of a server', 'link'),
   cluster: suite('nodes over PostgreSQL and NATS', 'cluster'),
+  replicas: suite('transactions, reads and empty replicas of a store in PostgreSQL', 'replicas'),
   workers: suite('workers that share a consumer, beside graphile-worker', 'workers'),
   timers: suite('durable timers, beside the delayed jobs of graphile-worker', 'timers'),
   sql: suite("projections into SQL, beside Emmett's PostgreSQL projector", 'sql'),

@@ -7,7 +7,6 @@ import {
 } from '../../__test__/helpers/journal-servers.js'
 import { runProgram } from '../program.js'
 import { reading } from './reading.js'
-import { starting } from './starting.js'
 import { writing } from './writing.js'
 
 const usual = { events: 60_000, rounds: 5, smoke: 2000 }
@@ -16,7 +15,7 @@ await runProgram({
   name: 'cluster',
   events: 'a round of appends lasts 1 ms for 40 of them; other sizes follow it',
   usual,
-  work: async (settings, measure, isSelected) => {
+  work: async (settings, measure) => {
     if (!hasPostgres || !hasNats) {
       const sentence = 'Nothing is measured: install PostgreSQL and nats-server, on Linux.'
       if (settings.events > usual.smoke) throw new Error(sentence)
@@ -26,7 +25,6 @@ await runProgram({
     try {
       await writing(settings, postgres, nats, measure)
       await reading(settings, postgres, measure)
-      await starting(settings, postgres, measure, isSelected)
     } finally {
       await Promise.all([postgres.stop(), nats.stop()])
     }

@@ -1,6 +1,5 @@
-// Reads of a node, beside those of a store without a journal that has the same events, and beside a plain SELECT.
+// Reads of a node, beside those of a store without a journal that has the same events.
 import { join } from 'node:path'
-import pg from 'pg'
 import { Store } from 'tetralog'
 import { postgresJournal } from 'tetralog/postgres'
 import type { Postgres } from '../../__test__/helpers/journal-servers.js'
@@ -12,10 +11,9 @@ import type { Measure } from '../program.js'
 import { EventSource, randomEntities } from '../workload.js'
 
 /** The sizes, in times the number of events in the settings. */
-const times = { stored: 5, latest: 1, streams: 0.1, current: 0.05 }
+const times = { stored: 5, latest: 1, streams: 0.1 }
 /** One scan is too short to tell a difference of some percent. */
 const scans = 4
-const CALLERS = 16
 
 export async function reading(
   settings: Settings,
@@ -25,9 +23,9 @@ export async function reading(
   const { folder } = settings
   const events = settings.events * times.stored
   const batches = () => new EventSource().batches(events, batchSize)
-  const openNode = (name: string, reads?: 'local') =>
+  const openNode = (name: string) =>
     Store.open(join(folder, name), {
-      reads,
+      reads: 'local',
       journal: postgresJournal({ connectionString, name: 'reads' }),
     })
   await fillStore(join(folder, 'plain'), batches())
@@ -39,14 +37,13 @@ export async function reading(
   }
   await using plain = await Store.open(join(folder, 'plain'))
   await using node = await openNode('follower')
-  await using local = await openNode('writer', 'local')
 
   const beside = (
     about: Omit<Measurement, 'contenders'>,
     round: (store: Store) => Promise<number>,
   ) => {
     const contenders: Contender[] = [
-      { name: "a node with reads: 'local'", kind: 'tetralog', round: () => round(local) },
+      { name: "a node with reads: 'local'", kind: 'tetralog', round: () => round(node) },
       { name: 'no journal', kind: 'control', round: () => round(plain) },
     ]
     return measure({ ...about, contenders, isWarmedUp: true, rounds: 2 * settings.rounds - 1 })
@@ -67,43 +64,4 @@ export async function reading(
         for (let scan = 0; scan < scans; scan++) await inBatches(store, events, touchTwo).round()
       }),
   )
-
-  const pool = new pg.Pool({ connectionString, max: CALLERS })
-  try {
-    await pool.query('CREATE TABLE latest (entity text PRIMARY KEY, payload text)')
-    const entities = randomEntities(Math.ceil(settings.events * times.current), events)
-    await pool.query("INSERT INTO latest SELECT DISTINCT unnest($1::text[]), repeat('x', 115)", [
-      entities,
-    ])
-    const select = (entity: string) =>
-      pool.query({
-        name: 'latest',
-        text: 'SELECT * FROM latest WHERE entity = $1',
-        values: [entity],
-      })
-    for (const callers of [1, CALLERS]) {
-      const roundOf = (read: (entity: string) => Promise<unknown>) => () => {
-        const left = entities.values()
-        const caller = async () => {
-          for (const entity of left) await read(entity)
-        }
-        return rate(
-          entities.length,
-          async () => void (await Promise.all(Array.from({ length: callers }, caller))),
-        )
-      }
-      await measure({
-        name: `${nameOfLatest}, ${callers === 1 ? '1 caller' : `${callers} callers`}`,
-        unit: 'reads/s',
-        size: `${entities.length} reads`,
-        isWarmedUp: true,
-        contenders: [
-          { name: 'a node', kind: 'tetralog', round: roundOf((entity) => node.latest(entity)) },
-          { name: `a table, pool of ${callers}`, kind: 'peer', round: roundOf(select) },
-        ],
-      })
-    }
-  } finally {
-    await pool.end()
-  }
 }

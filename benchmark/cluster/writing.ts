@@ -23,7 +23,7 @@ const nameOfNats = `NATS ${natsVersion}${isNatsRecent ? '' : ' without syncs'}`
 const pools = [8, 24, 64]
 
 /** A round lasts for a time, because nodes that take turns do not end together. */
-const eventsForOneMs = 40
+export const eventsForOneMs = 40
 const eventsForOneArrival = 200
 const warmingShare = 0.2
 
@@ -50,7 +50,7 @@ function asNodes<T>(
   })
 }
 
-async function rateOf(team: Team, callers: number, ms: number): Promise<number> {
+export async function rateOf(team: Team, callers: number, ms: number): Promise<number> {
   const entities = Math.floor(entityCount / team.length)
   const appendFor = (ms: number) => {
     const end = Date.now() + ms
@@ -120,30 +120,6 @@ export async function writing(
     ],
   })
   await measure({ ...about, name: nameOfLone, contenders: [...oneNode(1), table(1, 1)] })
-
-  for (const callers of [1, 16]) {
-    const afterOrder = async (ordered: Promise<void>) => {
-      await ordered
-      const rate = await rateOf([first], callers, ms)
-      await first.order('close')
-      return rate
-    }
-    const withRows = (folder: string) =>
-      afterOrder(first.order('joinWithRows', folder, connectionString, randomUUID(), callers))
-    const plain = () => afterOrder(first.order('makeTables', connectionString, callers))
-    await measure({
-      ...about,
-      name: `an event and a row in one transaction, ${callers} ${callers === 1 ? 'caller' : 'callers'}`,
-      contenders: [
-        {
-          name: 'one node, PostgreSQL',
-          kind: 'tetralog',
-          round: () => inFreshFolder(settings, withRows),
-        },
-        { name: 'two tables', kind: 'peer', round: plain },
-      ],
-    })
-  }
 
   const count = Math.ceil(settings.events / eventsForOneArrival)
   const warming = Math.ceil(count * warmingShare)

@@ -57,6 +57,7 @@ function makeReport(): Map<string, string> {
     comparison: comparisonTable(comparison),
     link: suite('link', 'embedded'),
     cluster: suite('cluster', 'no journal'),
+    replicas: suite('replicas'),
     workers: suite('workers'),
     timers: timersTable(timers),
     sql: commandsTable(sql, [REBUILD]),
