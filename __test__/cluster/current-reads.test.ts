@@ -198,7 +198,9 @@ describe.each(Object.entries(WAYS))('%s', { tags: ['slow'] }, (_, { options, ent
       all.map(([title, sees]) => expect(sees(), title).rejects.toMatchObject(NO_JOURNAL)),
     )
     expect((await reader.verify()).ok).toBe(true)
-    expect(await reader.problems()).toMatchObject([{ code: 'JOURNAL_FAILING' }])
+    // The first run of the retention rule may fall into the outage.
+    const problems = (await reader.problems()).filter(({ message }) => !/retention/.test(message))
+    expect(problems).toMatchObject([{ code: 'JOURNAL_FAILING' }])
     way.isCut = false
     await eventually(async () => expect(await reader.exists('n0x')).toBe(true))
   })

@@ -1,7 +1,7 @@
 // The order in which retention rules are changed and applied.
 
 import { setTimeout } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { systemTime } from '../../src/base/loop/time.js'
 import { RetentionRules } from '../../src/features/deletion/retention.js'
 import type { ProjectionRegistry } from '../../src/features/folds/projection-registry.js'
@@ -96,5 +96,33 @@ test('a rule is applied each minute while files are compacted, however long that
     await setTimeout(10)
   }
   expect(compactions).toBe(1)
+  rules.close()
+})
+
+test('rules that could not be noted in the log are listed in words, and soon noted again', async () => {
+  const details = { code: 'ERR_JOURNAL', message: 'It is away.', retryable: true, written: false }
+  let isAway = true
+  const anchorRules = async () => {
+    if (isAway) throw new Error(JSON.stringify(details))
+  }
+  const [time, health] = [new SimulatedTime(0), new Health()]
+  const rules = new RetentionRules(
+    { native: {}, addon: { anchorRules }, health } as unknown as Session,
+    { listAll: async function* () {} } as unknown as StateLog,
+    { readOnly: false } as StoreInfo,
+    time,
+    readers,
+  )
+  const raise = vi.spyOn(health.conditions, 'raise').mockImplementation(() => {})
+  const end = vi.spyOn(health.conditions, 'end')
+  const step = 'note the retention rules in the log'
+  rules.begin(0)
+  time.advance(1000)
+  const message = `Could not ${step}, and will try again: It is away.`
+  await expect.poll(() => raise.mock.calls).toEqual([[step, { code: 'TASK_FAILING', message }]])
+  await setTimeout(10)
+  isAway = false
+  time.advance(10_000)
+  await expect.poll(() => end.mock.calls).toContainEqual([step])
   rules.close()
 })

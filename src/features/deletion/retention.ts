@@ -262,7 +262,7 @@ export class RetentionRules {
    * detected. A crash or version 0.1.0 may have left the rules without one. See docs/internals/state.md.
    */
   async anchor(): Promise<void> {
-    await this.#session.addon.anchorRules()
+    await this.#session.addon.anchorRules().catch((error) => Promise.reject(fromNative(error)))
   }
 
   /** Schedules a run of all rules after a delay, unless one is due sooner. Each run schedules the next. */
@@ -308,7 +308,8 @@ export class RetentionRules {
       obsolete.delete(step)
       return this.#runOrList(step, work)
     }
-    await run('note the retention rules in the log', () => this.anchor())
+    const noting = 'note the retention rules in the log'
+    await run(noting, () => this.anchor())
     try {
       for await (const rules of this.#records.list()) {
         for (const rule of rules) {
@@ -330,6 +331,7 @@ export class RetentionRules {
         this.#setStatus(RULES_LOST, RULES_LOST)
       }
     }
+    if (this.#failing.has(noting)) pause = Math.min(pause ?? RETRY_MS, RETRY_MS)
     const took = now() - startedAt
     // Reclaiming space is not awaited, because it may take long and must not delay the next run.
     const task = 'remove from the files what retention rules have hidden'
