@@ -4,7 +4,14 @@ import type { Fold, Store, StoreOptions } from '../../index.js'
 import { keys, memoryVault, releases } from '../helpers/encryption.js'
 import { collectGarbage } from '../helpers/garbage.js'
 import { holdMessages } from '../helpers/retention.js'
-import { eventsOf, openStore, temporaryFolder, testOfWriter } from '../helpers/stores.js'
+import {
+  eventsOf,
+  openStore,
+  temporaryFolder,
+  testOfWriter,
+  testWithFiles,
+  WAY,
+} from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -65,7 +72,8 @@ describe('an incomplete erasure', { tags: 'slow' }, () => {
     expect(await store.problems()).toEqual([])
   })
 
-  test.each(['a read-only store', 'a limited token'])(
+  // Only a store with its files can be served.
+  test.each(['a read-only store', ...(WAY === 'connected' ? [] : ['a limited token'])])(
     'through %s is listed until it is repeated without that',
     async (how) => {
       const [path, vault] = [temporaryFolder(), await memoryVault()]
@@ -88,13 +96,16 @@ describe('an incomplete erasure', { tags: 'slow' }, () => {
     },
   )
 
-  test("in a tenant's own vault is not listed, because no other token could repeat it", async () => {
-    const { jwt, token } = limitedAccess('person:*')
-    const [{ url }, vault] = [await served({ jwt }), await memoryVault()]
-    const tenant = await connected(url, { token, encryption: { keys, vault } })
-    expect(await tenant.erase('person:ada')).toMatchObject({ complete: false })
-    expect(await tenant.problems()).toEqual([])
-  })
+  testWithFiles(
+    "in a tenant's own vault is not listed, because no other token could repeat it",
+    async () => {
+      const { jwt, token } = limitedAccess('person:*')
+      const [{ url }, vault] = [await served({ jwt }), await memoryVault()]
+      const tenant = await connected(url, { token, encryption: { keys, vault } })
+      expect(await tenant.erase('person:ada')).toMatchObject({ complete: false })
+      expect(await tenant.problems()).toEqual([])
+    },
+  )
 
   test('is forgotten with its vault', async () => {
     const open = await releases()
