@@ -100,7 +100,7 @@ test('a rule is applied each minute while files are compacted, however long that
 })
 
 test('rules that could not be noted in the log are listed in words, and soon noted again', async () => {
-  const details = { code: 'ERR_JOURNAL', message: 'It is away.', retryable: true, written: false }
+  const details = { code: 'ERR_JOURNAL', message: 'It is down.', retryable: true, written: false }
   let isAway = true
   const anchorRules = async () => {
     if (isAway) throw new Error(JSON.stringify(details))
@@ -118,7 +118,7 @@ test('rules that could not be noted in the log are listed in words, and soon not
   const step = 'note the retention rules in the log'
   rules.begin(0)
   time.advance(1000)
-  const message = `Could not ${step}, and will try again: It is away.`
+  const message = `Could not ${step}, and will try again: It is down.`
   await expect.poll(() => raise.mock.calls).toEqual([[step, { code: 'TASK_FAILING', message }]])
   await setTimeout(10)
   isAway = false
