@@ -161,6 +161,16 @@ const { appendSync, stateSet, stateList } = methodsOf<NativeStore>('NativeStore'
 const nodeStores = new WeakSet<NativeStore>()
 const staged = new WeakMap<NativeStore, Buffer[]>()
 
+/**
+ * v8.serialize() does not always write equal states alike, or with the same length. So the hash leaves out snapshots, and
+ * the number of bytes that a compaction has freed, which includes theirs.
+ */
+function repeatable(kind: string, value: Uint8Array | null | undefined): Uint8Array | undefined {
+  if (kind === 'snapshot' || !value) return undefined
+  const text = Buffer.from(value).toString('latin1')
+  return Buffer.from(text.replace(/(?<="result":\{"bytes":)\d+/, '0'), 'latin1')
+}
+
 const overrides: Partial<NativeStore> & ThisType<NativeStore> = {
   submit(bytes, more) {
     if (nodeStores.has(this)) return realStore.submit.call(this, bytes, more)
@@ -207,9 +217,8 @@ const overrides: Partial<NativeStore> & ThisType<NativeStore> = {
     return realStore.readNow.call(this, spec, chance(wouldWait) ? new Uint8Array(0) : out)
   },
   async stateSet(kinds, names, values, ...rest) {
-    // v8.serialize() does not always write equal states alike, so snapshots are left out of the hash.
     for (const [n, kind] of kinds.entries())
-      note(`set ${kind} ${JSON.stringify(names[n])}`, kind === 'snapshot' ? undefined : values[n])
+      note(`set ${kind} ${JSON.stringify(names[n])}`, repeatable(kind, values[n]))
     if (sim.current.fullUntil <= sim.now) return stateSet.call(this, kinds, names, values, ...rest)
     await sleep(latency('stateSet'))
     throw new Error(FULL)
