@@ -15,7 +15,7 @@ import {
 import {
   behind,
   foreignJournal,
-  isUnavailable,
+  isWorthWaiting,
   nameInUse,
   nameOf,
   pruned,
@@ -63,7 +63,7 @@ export async function retryWhileUnavailable<T>(
       return await step()
     } catch (error) {
       signal?.throwIfAborted()
-      if (!isUnavailable(error)) throw error
+      if (!isWorthWaiting(error)) throw error
       if (now() >= until)
         throw withAdvice(
           error,

@@ -36,8 +36,11 @@ export function unavailable(journal: Journal, cause: unknown): JournalError {
   const why = String(messageOf(cause) || code || 'the call failed').replace(/\.$/, '')
   const outage = `${nameOf(journal)} is unavailable: ${why}.`
   // The journal's own advice is better than any that a caller could add.
-  const { advice } = Object(cause)
-  if (typeof advice === 'string') return journalError('away', `${outage} ${advice}`)
+  const { advice, isRefused } = Object(cause)
+  if (typeof advice === 'string')
+    return Object.defineProperty(journalError('away', `${outage} ${advice}`), 'isRefused', {
+      value: isRefused,
+    })
   const error = journalError('away', `${outage} ${RETRY}`)
   return Object.defineProperty(error, 'outage', { value: outage })
 }
@@ -102,9 +105,12 @@ export function changed(journal: Journal, item: number, found: string): JournalE
 
 /** The journal was started from another store, or from a different copy of this one. */
 export function foreignJournal(journal: Journal, what: string): JournalError {
+  const advice = usesBase(journal)
+    ? 'restart this node. If it has a directory with events, move that away first.'
+    : CLONE.replace('Recreate', 'recreate')
   return journalError(
     'changed',
-    `${nameOf(journal)} ${what}. If this is the right journal: ${CLONE.replace('Recreate', 'recreate')} Otherwise give each store a name of its own.`,
+    `${nameOf(journal)} ${what}. If this is the right journal: ${advice} Otherwise give each store a name of its own.`,
     1,
   )
 }
@@ -243,6 +249,10 @@ export function needsNodeProcess(path: string): JournalError {
 
 export const isUnavailable = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'away'
+
+/** Whether an outage may end within moments, so that an opening should wait for that. */
+export const isWorthWaiting = (error: unknown): boolean =>
+  isUnavailable(error) && Object(error).isRefused !== true
 
 export const isBehind = (error: unknown): boolean =>
   hasCode(error, 'ERR_JOURNAL') && (error as JournalError).reason === 'behind'

@@ -1,6 +1,6 @@
-// Creates the journal's table, and hides it from the roles through which services like PostgREST publish tables over
-// HTTP.
-import { reasonOf } from './journal.js'
+// Creates the journal's table, refuses one that is being restored, and hides it from the roles through which services
+// like PostgREST publish tables over HTTP.
+import { RefusedJournalError, reasonOf } from './journal.js'
 import type { PostgresSession, TextRow } from './postgres-session.js'
 
 /** EXTERNAL storage turns off the server's compression, because entries are already compressed. */
@@ -11,6 +11,27 @@ const CREATE = [
 ]
 
 const EXISTS = `SELECT 1 WHERE to_regclass('tetralog_journal') IS NOT NULL`
+
+/** A restore adds the primary key after the rows, whereas every other way to create the table includes it. */
+const HAS_KEY = `SELECT 1 FROM pg_constraint WHERE conrelid = to_regclass('tetralog_journal') AND contype = 'p'`
+export const UNFINISHED =
+  'the table tetralog_journal has no primary key, so a restore of the database has not finished'
+const FINISH_RESTORE = 'Try again when it has. If the restore has failed, repeat it.'
+
+/** The error of a statement from `requiringKey()` on a table without its primary key. */
+export const NO_KEY = '42803'
+
+/**
+ * Makes a statement fail unless the table has its primary key, because a restore can replace the table under an open
+ * connection. Only that key makes the added query valid. The server checks it when it parses the statement, which it
+ * does again after any change to the table, and never runs it.
+ */
+export const requiringKey = (text: string, table = 'tetralog_journal'): string =>
+  text.replace(
+    /^\s*(WITH(?: RECURSIVE)?)?/,
+    (_, start) =>
+      `${start ?? 'WITH'} keyed AS (SELECT hash FROM ${table} GROUP BY name, n)${start ? ',' : ' '}`,
+  )
 
 /**
  * Finds the roles of PostgREST, Supabase and Neon that can use the table. Row security cannot keep them out, because it
@@ -51,6 +72,7 @@ export async function prepareTable(
   const exposed = async () => (await run(EXPOSED)).join(', ')
   const revoke = (roles: string) => `REVOKE ALL ON tetralog_journal FROM PUBLIC, ${roles}`
   await create(run)
+  if ((await run(HAS_KEY)).length === 0) throw new RefusedJournalError(UNFINISHED, FINISH_RESTORE)
   let roles = await exposed()
   if (roles !== '' && (await run(MAY_REVOKE)).length > 0) {
     // This fails if another node revokes at the same moment, so check the result instead.

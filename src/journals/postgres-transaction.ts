@@ -10,6 +10,7 @@ import { hasThenable, isPlainPromise, isUnsent, RETURNED_UNSENT } from '../base/
 import { TransactionControl } from '../base/sql/transaction-control.js'
 import { hashOf, reasonOf } from './journal.js'
 import { bufferOf, journalSettings, runBatch, type Statement } from './postgres-session.js'
+import { NO_KEY, requiringKey, UNFINISHED } from './postgres-table.js'
 
 /** Where a transaction stores its entry. */
 export interface EntryTarget {
@@ -34,7 +35,8 @@ export function insertInto(table: string): Statement {
   const text = `
     INSERT INTO ${table} (name, n, hash, item) VALUES ($1, $2::bigint,
       (SELECT $4::bytea FROM ${table} WHERE name = $1 AND n = $2::bigint - 1 AND hash = $3 FOR KEY SHARE), $5::bytea)`
-  return { name: `tetralog_entry_${hashOf(Buffer.from(table)).toString('hex', 0, 8)}`, text }
+  const name = `tetralog_entry_${hashOf(Buffer.from(table)).toString('hex', 0, 8)}`
+  return { name, text: requiringKey(text, table) }
 }
 
 const LOST_RACE = new Set<unknown>(['23505', '23502'])
@@ -197,7 +199,8 @@ export class PostgresTransaction implements JournalTransaction, StatementGate {
       throw misuse(
         `runs as a role that cannot write to the journal (${reasonOf(error)}): grant it SELECT, INSERT and UPDATE on tetralog_journal`,
       )
-    throw transactionFailed('The transaction could not commit', error ?? { message: this.#warning })
+    const cause = state === NO_KEY ? { message: UNFINISHED } : (error ?? { message: this.#warning })
+    throw transactionFailed('The transaction could not commit', cause)
   }
 
   end(): Promise<void> {

@@ -1,5 +1,6 @@
 // Replaces a node's copy of the store if the journal does not continue it. The database wins, but only if it has this same
-// journal, and is complete. The former copy is deleted only if the new one has all that it had.
+// journal, or the copy has no events, and only if it is complete. The former copy is deleted only if the new one has all
+// that it had.
 
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
@@ -105,15 +106,15 @@ async function extentIfReplaceable(
   await members.load()
   if (!members.allUseBase) return undefined
   const own = await savedIndexIn(state)
-  const mayReplace = await withHome(options, async (keyed, home) => {
+  const head = await readHead(session)
+  return await withHome(options, async (keyed, home) => {
     const start = await startingPointOf(keyed, home, (await readBase(keyed.journal, home)).base)
-    return (
-      start !== undefined && start.entry.journal === own?.journal && isIntactAfter(keyed, start)
-    )
+    const isOwn = start?.entry.journal === own?.journal
+    // A node that starts before a restore creates a store without events.
+    if (start === undefined || !(isOwn || head < 0) || !(await isIntactAfter(keyed, start)))
+      return undefined
+    return isOwn && reason === 'behind' ? extentOf(context, head, session.addon.deletionEpoch) : ''
   })
-  if (!mayReplace) return undefined
-  if (reason !== 'behind') return ''
-  return extentOf(context, await readHead(session), session.addon.deletionEpoch)
 }
 
 /** Returns false if a running process keeps the lock. Its node has stopped, and says so. */
