@@ -1,11 +1,12 @@
 // An erasure says until when a journal has the person.
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
+import { compactFiles } from '../../src/features/deletion/compact-files.js'
 import { overdueCopies } from '../../src/features/encryption/awaited-copies.js'
 import { erasure, keys, memoryVault, registered } from '../helpers/encryption.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { MemoryJournal } from './memory-journal.js'
-import { clusterOf, nodeOf } from './nodes.js'
+import { clusterOf, filesWith, nodeOf } from './nodes.js'
 
 const personal = { registered: { subject: 'entity' } } as const
 const WAITING = { ...erasure(1, 'journal'), until: expect.any(Date) }
@@ -73,6 +74,27 @@ test("the store's journal is reported while it has a snapshot that the program h
   expect(erased).toEqual(WAITING)
   await prune(store, erased.until, async () => {})
   expect(await store.erase('ada')).toEqual(erasure(0))
+})
+
+test('every node purges the expired plaintext that an erasure has counted on', async () => {
+  const journal = new MemoryJournal()
+  const [{ store: keyless, folder }, other] = [await nodeOf(journal), await nodeOf(journal)]
+  await keyless.append([registered('ada', 'plain-secret'), registered('bob', 'b'.repeat(10_000))])
+  await keyless.close()
+  const encryption = { keys, vault: await memoryVault(), personal }
+  const { store } = await nodeOf(journal, { folder, encryption } as never)
+  await store.append(registered('ada', 'a'))
+  await store.retention.set({ name: 'last', match: { entity: 'ada' }, maxCount: 1 })
+  await expect.poll(() => store.stream('ada').toArray(), { timeout: 20_000 }).toHaveLength(1)
+  // This is what a node does in its own time. Unlike compact(), it asks nothing of the others.
+  await compactFiles(embeddedContextOf(store).session, 'final', 0)
+  expect(filesWith(folder, 'plain-secret')).toEqual([])
+  const follow = () => other.store.sync().then(() => clusterOf(other.store).purges.follow())
+  await follow()
+  expect(filesWith(other.folder, 'plain-secret')).not.toEqual([])
+  await store.erase('ada')
+  await follow()
+  expect(filesWith(other.folder, 'plain-secret')).toEqual([])
 })
 
 test("a wait for the vault's journal is a problem only while it is overdue", async () => {

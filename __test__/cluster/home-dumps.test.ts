@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
-import type { Store } from '../../index.js'
+import { generateKey, type Store } from '../../index.js'
 import { atEnd } from '../helpers/cleanup.js'
 import { find, hasPostgres } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
@@ -18,6 +18,7 @@ allowWarnings('COPY_SET_ASIDE', ...OUTAGE_WARNINGS)
 
 /** There are more than an early node writes entries, so that a pruned journal has none of its numbers. */
 const IDS = Array.from({ length: 20 }, (_, n) => `a${10 + n}`)
+const encryption = { keys: generateKey(), personal: { noted: { subject: 'entity' } } } as const
 const UNFINISHED = {
   code: 'ERR_JOURNAL',
   reason: 'away',
@@ -34,14 +35,14 @@ describe.runIf(hasPostgres && find('pg_restore', []))('the restore of a dump', (
   const postgres = withPostgres()
 
   /** Dumps a store with an event and a row for each id, and returns an empty database for it. */
-  async function dumped({ isPruned = false, options = '' } = {}) {
+  async function dumped({ isPruned = false, options = '', given = {} } = {}) {
     const [source, cwd] = [new Home(await postgres.database()), temporaryFolder()]
     const shellAt = ({ database }: Home, command: string) =>
       promisify(execFile)('sh', ['-c', command], {
         cwd,
         env: { ...process.env, DATABASE_URL: database.url },
       })
-    const store = await source.open(isPruned ? { keepMs: 300 } : {})
+    const store = await source.open(isPruned ? { keepMs: 300 } : given)
     for (const id of IDS) await appendWithRow(store, id)
     if (isPruned) await source.pruned()
     await store.close()
@@ -164,6 +165,17 @@ describe.runIf(hasPostgres && find('pg_restore', []))('the restore of a dump', (
       expect(await contents()).toEqual(before)
     })
   }
+
+  test('replaces the default vault of an early node too', async () => {
+    const { home, shell, expectRestored } = await dumped({ given: { encryption } })
+    const folder = temporaryFolder()
+    const early = await home.open({ folder, encryption })
+    await shell(commandOf('pg_restore'))
+    await early.close()
+    const node = await home.open({ folder, encryption })
+    await expectRestored(node)
+    expect(await node.latest('a10')).toMatchObject({ payload: {} })
+  })
 
   test('row by row into an early store leaves one that no node opens', async () => {
     const { home, restore } = await dumped({ isPruned: true, options: '--inserts' })

@@ -1,13 +1,16 @@
 // PostgreSQL holds the whole store, so any disk may be deleted.
 import { randomBytes, randomUUID } from 'node:crypto'
-import { existsSync, readdirSync, statSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { generateKey, Store } from '../../index.js'
-import { homeOf, JOURNAL_HOME } from '../../src/base/journal-home.js'
+import { CodedError } from '../../src/base/errors.js'
+import { homeOf, JOURNAL_HOME, type OwnHome } from '../../src/base/journal-home.js'
 import { natsJournal } from '../../src/journals/nats.js'
+import { storeOptions } from '../../src/open/options.js'
+import { openOrReplace } from '../../src/open/replacing.js'
 import { atEnd } from '../helpers/cleanup.js'
 import { tetralog } from '../helpers/command.js'
 import { hasPooler, hasPostgres, startPooler } from '../helpers/journal-servers.js'
@@ -29,6 +32,19 @@ test('only a journal whose database can hold the store needs no directory', asyn
       code: 'ERR_INVALID_ARGUMENT',
       message: expect.stringContaining('only with postgresJournal()'),
     })
+})
+
+test('a full disk names the outdated copy that takes up space', async () => {
+  const folder = temporaryFolder()
+  const full = { code: 'ERR_DISK_FULL', message: 'The disk is full.' }
+  const failure = () =>
+    failureOf(
+      openOrReplace(folder, storeOptions({}), () => Promise.reject(new CodedError(full, {}))),
+    )
+  expect(await failure()).toMatchObject(full)
+  const copy = join(folder, '.replaced-1')
+  mkdirSync(copy)
+  expect(await failure()).toMatchObject({ ...full, message: expect.stringContaining(copy) })
 })
 
 describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
@@ -72,6 +88,50 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
     await home.open({ folder })
     expect(await home.baseBytes()).toBeGreaterThan(0)
     expect(await entitiesOf(await home.open())).toEqual(['a'])
+  })
+
+  /** Opens a node, and replaces some of the calls that it makes for the base. */
+  async function openWith(home: Home, calls: (own: OwnHome) => Partial<OwnHome>): Promise<Store> {
+    const journal = home.journal({ keepMs })
+    const own = homeOf(journal) as OwnHome
+    const changed = { ...journal, [JOURNAL_HOME]: { ...own, ...calls(own) } }
+    const store = await Store.open({ journal: changed } as never)
+    atEnd(() => store.close())
+    return store
+  }
+
+  test('repeats only the piece whose download has failed', async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    const alone = await Store.open(folder)
+    await alone.append(event('a', text(3_000_000)))
+    await alone.close()
+    await (await home.open({ folder })).close()
+    const asked: string[] = []
+    const node = await openWith(home, ({ piece }) => ({
+      piece: (key) => (asked.push(key) === 2 ? Promise.reject(new Error('lost')) : piece(key)),
+    }))
+    expect(await entitiesOf(node)).toEqual(['a'])
+    expect(asked.filter((key, nth) => asked.indexOf(key) < nth)).toEqual([asked[1]])
+  })
+
+  test('does not count on a pruning that another base has stopped', SLOW, async () => {
+    const home = await newHome()
+    let [isOvertaken, highest] = [true, 0]
+    const node = await openWith(home, ({ prune }) => ({
+      prune(seen, below) {
+        highest = below
+        return prune(isOvertaken ? Buffer.from('an earlier list') : seen, below)
+      },
+    }))
+    await node.append(event('gone'))
+    await node.delete('gone')
+    await node.compact()
+    // The first round may end at a base that was begun before the compaction.
+    for (let round = 0; round < 3; round++)
+      await expect.poll(() => highest, WAIT).toBeGreaterThan(await home.last())
+    expect(await clusterOf(node).deletedDataUntil()).toBeDefined()
+    isOvertaken = false
+    await expect.poll(() => clusterOf(node).deletedDataUntil(), WAIT).toBeUndefined()
   })
 
   test('names the privileges that its role lacks', async () => {
