@@ -146,6 +146,15 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     expect(await put).toBe(true)
   })
 
+  test('last() reads only the end of the index', async () => {
+    await as(`${USER}:${PASSWORD}`, newName(), { application_name: 'asking' }).last()
+    const [sent] = await postgres.query(
+      "SELECT query FROM pg_stat_activity WHERE application_name = 'asking'",
+    )
+    const plan = JSON.stringify(await postgres.query(`EXPLAIN ${sent?.query}`, ['shop']))
+    expect(plan).toContain('Backward')
+  })
+
   test('a server that refuses to name its timeline is used', async () => {
     await postgres.query(`
       CREATE ROLE hosted LOGIN PASSWORD 'p' IN ROLE pg_read_all_data, pg_write_all_data;
