@@ -128,7 +128,7 @@ describe.runIf(hasPostgres && find('pg_restore', []))('the restore of a dump', (
     const { home, shell, expectRestored } = await dumped()
     const { stdout } = await shell('pg_restore --schema-only --file - shop.dump')
     const client = await home.database.pool.connect()
-    atEnd(() => client.release(true))
+    atEnd(async () => client.release(true))
     await client.query(`BEGIN; ${stdout.replaceAll(/^\\.*/gm, '')}`)
     const { code, message } = await failureOf(home.open())
     expect([code, message]).toEqual(['ERR_JOURNAL', expect.stringContaining('a restore')])
