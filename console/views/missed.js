@@ -4,24 +4,24 @@ import { adminHint, attempt, isAdmin } from '../actions.js'
 import { send } from '../api.js'
 import { confirmed } from '../dialog.js'
 import { h } from '../dom.js'
-import { counted, number, visible } from '../format.js'
+import { counted, visible } from '../format.js'
 
 /** @import { ConsumerInfo } from '../../src/types/consumers.js' */
 
 /**
- * @param {Pick<ConsumerInfo, 'name' | 'missed' | 'acknowledgedMissed'>} consumer
+ * @param {Pick<ConsumerInfo, 'name' | 'missed' | 'lossMark'>} consumer
  * @param {import('./parked.js').Controls['act']} act
  */
-export function missedText({ name, missed, acknowledgedMissed = 0 }, act) {
+export function missedText({ name, missed, lossMark }, act) {
   const events = counted(missed, 'event')
-  if (missed === acknowledgedMissed) return `${events}, acknowledged`
+  if (lossMark === undefined) return `${events}, acknowledged`
   const path = `consumers/${encodeURIComponent(name)}/acknowledge-missed`
   const acknowledge = () =>
     attempt('the loss', 'acknowledged', async () => {
-      const now = await send('POST', path, { missed })
-      const more = now.missed - now.acknowledgedMissed
-      const done = `The loss of ${events} is acknowledged.`
-      return more > 0 ? `${done} The consumer has missed ${number(more)} more since.` : done
+      const now = await send('POST', path, { lossMark })
+      return now.lossMark === undefined
+        ? `The loss of ${events} is acknowledged.`
+        : 'The consumer has missed more events since, so the loss stays listed.'
     })
   const button = {
     type: 'button',
@@ -31,7 +31,6 @@ export function missedText({ name, missed, acknowledgedMissed = 0 }, act) {
   }
   return [
     h('span', { class: 'strong error' }, events),
-    acknowledgedMissed > 0 && `, ${number(acknowledgedMissed)} acknowledged`,
     ' ',
     isAdmin() ? h('button', button, 'Acknowledge') : adminHint('acknowledge'),
   ]

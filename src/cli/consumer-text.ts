@@ -69,14 +69,15 @@ function workerTexts({ workers, pull }: ConsumerInfo, isLive: boolean): string[]
 
 /** Returns labelled lines. Long ones are wrapped, because a truncated filter would mislead. */
 export function detailsOf(consumer: ConsumerInfo, isLive: boolean, width: number): string[] {
-  const { name, filters, due, running, problem, missed, acknowledgedMissed = 0 } = consumer
+  const { name, filters, due, running, problem, missed, lossMark } = consumer
+  const loss = lossMark === undefined ? 'acknowledged' : `loss mark ${lossMark}`
   const details: [label: string, texts: string[]][] = [
     ['consumer', [name]],
     ['filter', filterTexts(filters)],
     ['due', due ? [dueText(due)] : []],
     ['timers', due ? [timersText(consumer)] : []],
     ['running', isLive ? [running ? 'yes' : 'no'] : []],
-    ['missed', missed > 0 ? [`${missed}, ${acknowledgedMissed} acknowledged`] : []],
+    ['missed', missed > 0 ? [`${missed}, ${loss}`] : []],
     ['problem', problem ? [problem] : []],
     ['workers', workerTexts(consumer, isLive)],
   ]

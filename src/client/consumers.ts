@@ -65,8 +65,12 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
     retry: unpark('/retry'),
     skip: unpark('/skip'),
 
-    async acknowledgeMissed(name, missed) {
-      await send(pathOf(name, '/acknowledge-missed'), { missed }, { isWrite: true, member: 'name' })
+    async acknowledgeMissed(name, lossMark) {
+      await send(
+        pathOf(name, '/acknowledge-missed'),
+        { lossMark },
+        { isWrite: true, member: 'name' },
+      )
     },
 
     parked(name, options) {

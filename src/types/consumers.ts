@@ -343,8 +343,11 @@ export interface ConsumerInfo {
    * as `docs/reference/reading.md` explains. It also includes events that were skipped because they cannot be decrypted.
    */
   readonly missed: number
-  /** How many of those were acknowledged, or were gone when it began at `'start'`. Present only if some were. */
-  readonly acknowledgedMissed?: number
+  /**
+   * Identifies the losses so far, for {@link Consumers.acknowledgeMissed}. It rises with each loss, and is not a count.
+   * Present only while a loss is unacknowledged. Events that were gone when it began at `'start'` need no acknowledgement.
+   */
+  readonly lossMark?: number
   /** The number of keys with an event that is being handled or is waiting for a retry. */
   readonly unfinished: number
   /** The number of keys with a dead-lettered event. */
@@ -504,13 +507,13 @@ export interface Consumers<Events extends EventType = AnyEvents> {
   skip(name: string, key: string): Promise<void>
   /**
    * Records that you know of the events that a consumer has missed, which ends its problem `EVENTS_MISSED`. The problem
-   * stays, or returns, if the consumer has missed more than that.
+   * stays, or returns, if the consumer misses more after it has shown that mark.
    *
    * @param name The name of the consumer.
-   * @param missed The count that you have seen in its `missed`.
-   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the consumer has missed fewer events.
+   * @param lossMark The `lossMark` that you have seen.
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` if the consumer has not reached that mark.
    */
-  acknowledgeMissed(name: string, missed: number): Promise<void>
+  acknowledgeMissed(name: string, lossMark: number): Promise<void>
   /**
    * Moves the checkpoint of a stopped consumer or a pull consumer, so that it repeats or skips events.
    *

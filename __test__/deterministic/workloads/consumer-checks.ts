@@ -118,12 +118,13 @@ class Checks {
   async acknowledgeMissed(): Promise<void> {
     const [{ world }, { name }] = [this.#run, this.#consumer]
     await sleep(SETTLING_MS)
-    const { missed, acknowledgedMissed = 0 } = await this.#info()
+    const { missed, lossMark } = await this.#info()
     const problems = await world.check('problems', (store) => store.problems())
     const isListed = problems.some((one) => one.code === 'EVENTS_MISSED' && one.name === name)
-    if (isListed !== missed > acknowledgedMissed)
+    if (isListed !== (lossMark !== undefined))
       fail('the list disagrees with the missed events', `${name} ${missed}`)
-    await world.check('acknowledge', (store) => store.consumers.acknowledgeMissed(name, missed))
+    if (lossMark === undefined) return
+    await world.check('acknowledge', (store) => store.consumers.acknowledgeMissed(name, lossMark))
   }
 
   async counts(): Promise<void> {

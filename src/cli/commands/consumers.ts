@@ -30,8 +30,8 @@ const CHANGES = {
   },
   'acknowledge-missed': {
     type: 'string',
-    value: 'COUNT',
-    help: 'acknowledge that the consumer has missed COUNT events',
+    value: 'MARK',
+    help: 'acknowledge the missed events up to the loss mark MARK',
   },
   reset: { type: 'string', value: 'POSITION', help: "continue from 'start', 'now' or a position" },
   delete: { type: 'boolean', help: 'delete the consumer' },
@@ -76,8 +76,8 @@ out, and the figures are those that each consumer last saved.
 --position to be sure of the event, because the key's next one may have been parked since you looked.
 If you pass both, the retry comes first, and stands even if the skip fails.
 
---acknowledge-missed ends the problem EVENTS_MISSED, unless the consumer has missed more than COUNT
-events by now.
+--acknowledge-missed ends the problem EVENTS_MISSED, unless the consumer has missed more events
+since it showed that loss mark.
 
 For --reset and --delete the consumer must be stopped, unless it is a pull consumer. A reset past timers, dead letters or other
 unfinished events is refused without --discard.
@@ -85,7 +85,7 @@ unfinished events is refused without --discard.
 The JSON output has one line per item:
 
 - Without NAME, per consumer: 'name', 'position', 'lag', 'unfinished', 'parked', 'error', 'filters'
-  and 'scheduled'. It also has 'missed', 'acknowledgedMissed', 'due', 'nextDueAt' and 'problem' if
+  and 'scheduled'. It also has 'missed', 'lossMark', 'due', 'nextDueAt' and 'problem' if
   they are set, and 'running' and 'workers' if they are known.
 - With NAME, per dead letter: 'key', 'position', 'entity', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
   manual: ['docs/concepts/consumers.md'],
@@ -100,9 +100,9 @@ The JSON output has one line per item:
       if (!/^\d+$/.test(values.position))
         throw new UsageError(`--position must be a position, not '${values.position}'`)
     }
-    const missed = values['acknowledge-missed']
-    if (missed !== undefined && !/^\d+$/.test(missed))
-      throw new UsageError(`--acknowledge-missed must be a count, not '${missed}'`)
+    const mark = values['acknowledge-missed']
+    if (mark !== undefined && !/^\d+$/.test(mark))
+      throw new UsageError(`--acknowledge-missed must be a loss mark, not '${mark}'`)
     if (Object.keys(CHANGES).some((option) => option in values)) {
       if (name === undefined)
         throw new UsageError('NAME is missing: a change applies to one consumer')
@@ -137,7 +137,7 @@ async function change(
   values: OptionValues<typeof CHANGES & typeof DETAILS>,
   terminal: Terminal,
 ): Promise<void> {
-  const { retry, skip, position, reset, discard, 'acknowledge-missed': missed } = values
+  const { retry, skip, position, reset, discard, 'acknowledge-missed': mark } = values
   const notParked = (key: string) =>
     new UsageError(`'${key}' is not parked in the consumer '${name}'`)
   if (position !== undefined) {
@@ -156,7 +156,7 @@ async function change(
       throw isInvalid && error.argument === 'key' ? notParked(skip) : error
     })
   }
-  if (missed !== undefined) await consumers.acknowledgeMissed(name, Number(missed))
+  if (mark !== undefined) await consumers.acknowledgeMissed(name, Number(mark))
   if (reset !== undefined) await consumers.reset(name, { from: startOf(reset), discard })
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
@@ -219,20 +219,11 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
 }
 
 function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
-  const {
-    name,
-    position,
-    lag,
-    unfinished,
-    parked,
-    error = '',
-    missed,
-    acknowledgedMissed,
-  } = consumer
+  const { name, position, lag, unfinished, parked, error = '', missed, lossMark } = consumer
   const { filters, due, scheduled, nextDueAt, running, workers, problem } = consumer
   return {
     ...{ name, position, lag, unfinished, parked, error },
-    ...(missed > 0 && { missed, acknowledgedMissed }),
+    ...(missed > 0 && { missed, lossMark }),
     ...{ filters: hexFilters(filters), due, scheduled, nextDueAt },
     ...(isLive && { running, workers, problem }),
   }

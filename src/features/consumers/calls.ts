@@ -144,12 +144,12 @@ export const SKIP_PARKED: CallDeclaration<ParkedKey, UnparkedKeys> = {
   runsBeside: true,
 }
 
-export interface MissedCount {
+export interface SeenLoss {
   readonly name: string
-  readonly missed: number
+  readonly lossMark: number
 }
 
-export const ACKNOWLEDGE_MISSED: CallDeclaration<MissedCount, void> = {
+export const ACKNOWLEDGE_MISSED: CallDeclaration<SeenLoss, void> = {
   ...CHANGE,
   name: 'acknowledgeMissed',
   action: 'consumers.acknowledgeMissed()',

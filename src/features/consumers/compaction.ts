@@ -117,9 +117,9 @@ async function rewrite(
   let { missed = 0 } = consumer
   for await (const page of outdatedKeys(context, name, consumer)) {
     const counts = await Promise.all(page.map((one) => expiredOf(context, consumer, one)))
-    const note = { missed: counts.reduce((sum, count) => sum + count, 0) }
-    if (note.missed > 0) await applyNote(state, { name, since: consumer.since, note })
-    missed += note.missed
+    const expired = counts.reduce((sum, count) => sum + count, 0)
+    if (expired > 0) await applyNote(state, { name, since: consumer.since, note: { losses: 1 } })
+    missed += expired
     const keys = page.map(({ key, left }): NewValue => {
       const value = left && encodeKey(left, consumer.since)
       return { kind: 'waiting', name: keyRecordName(name, key), value, dependsOn: -1 }

@@ -25,7 +25,7 @@ import {
   SKIP_PARKED,
 } from './calls.js'
 import { isImpersonal, withReadableError } from './encrypted-errors.js'
-import { missedCount } from './missed.js'
+import { seenLoss } from './missed.js'
 import { consumerName } from './options.js'
 import { listParked } from './parked.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
@@ -107,8 +107,8 @@ export function consumersOf(context: StoreContext): Consumers {
       await order.runBeside(parked.name, () => writer().call(SKIP_PARKED, parked))
       return undefined as never
     },
-    async acknowledgeMissed(name, missed) {
-      const seen = missedCount(name, missed)
+    async acknowledgeMissed(name, lossMark) {
+      const seen = seenLoss(name, lossMark)
       await order.runBeside(seen.name, () => writer().call(ACKNOWLEDGE_MISSED, seen))
     },
     async reset(given, options) {

@@ -10,7 +10,7 @@ import type { ConsumerInfo } from '../../types/index.js'
 import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { isImpersonal } from './encrypted-errors.js'
-import { newestDamaged, readHandover, withDamage } from './ownership/handover.js'
+import { readLosses } from './ownership/handover.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
 import { MAX_NAMES, revealErrors } from './revealing.js'
@@ -84,6 +84,8 @@ async function infoOf(
 ): Promise<ConsumerInfo> {
   const { session, owners, pullConsumers } = context
   const { filters, order, due, pull } = record
+  // The mark is read first, so that the count includes every loss that the mark covers.
+  const { mark, acknowledged } = await readLosses(context, name, record)
   const { value: own, problem: ofOwner } = (await owners.ask(name, 'progress')) ?? {}
   const progress = own ?? (await savedProgress(context, name, record))
   const { position, done, missed, unfinished, parked, paused, nextDueAt } = progress
@@ -98,20 +100,14 @@ async function infoOf(
     events + (await countMissed(session, filters, { after: upTo }))
   // A pull consumer reads ahead without workers, and would notice a loss among those events only when one asks.
   const ifStopped = own && !running ? await countAfter(savedMissed(record)) : 0
-  const inLog = Math.max(await countAfter(missed), ifStopped)
-  const { acknowledged = 0, counted = 0 } =
-    inLog > 0 || session.native.hasExpired
-      ? withDamage(
-          await readHandover(context.state, name, record.since),
-          await newestDamaged(session, filters, record.after),
-        )
-      : {}
+  const count = Math.max(await countAfter(missed), ifStopped)
+  const isAcknowledged = acknowledged && mark <= acknowledged.mark && count <= acknowledged.missed
   return {
     name,
     position: order === 'log' ? done : position,
     lag: Math.max(head - done, 0) + (progress.overdue ?? 0),
-    missed: Math.max(inLog, counted),
-    ...(acknowledged > 0 && { acknowledgedMissed: acknowledged }),
+    missed: count,
+    ...(count > 0 && !isAcknowledged && { lossMark: mark }),
     unfinished,
     parked,
     scheduled: progress.scheduled ?? 0,

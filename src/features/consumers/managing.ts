@@ -21,7 +21,8 @@ import type {
 import type { ConsumerContext } from './context.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
-import { applyNote, missedNotes, noteOfStart, removeHandover } from './ownership/handover.js'
+import { applyNote, noteOfStart, removeHandover } from './ownership/handover.js'
+import { lossNotes } from './ownership/loss-notes.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
@@ -256,7 +257,7 @@ function changeStopped<T>(
       name,
       record,
       (saved) => context.state.commit(valuesOf(name, saved), [...fencingTokens, ...tokens]),
-      missedNotes(context, name, record.since),
+      lossNotes(context, name, record.since),
     )
     await state.restore()
     // Otherwise the next writer would let a disconnected owner continue from its outdated memory.

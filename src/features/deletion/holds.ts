@@ -3,7 +3,6 @@
 // states instead, which folds/projection-registry.ts arranges.
 
 import type { Time } from '../../base/loop/time.js'
-import { positionOf } from '../../log/codec/checkpoint.js'
 import type { Need } from '../../log/needs.js'
 import type { CheckedFilter } from '../../log/read/checked-filter.js'
 import { EVERYTHING } from '../../log/read/filter.js'
@@ -13,7 +12,6 @@ import { querySpec } from '../../log/read/spec.js'
 import { type CheckedRule, ruleRecords } from '../../log/state/rule-records.js'
 import type { StateLog } from '../../log/state/state-log.js'
 import type { Effect, NewValue } from '../../log/writer.js'
-import { applyNote, readHandover } from '../consumers/ownership/handover.js'
 import {
   type ConsumerRecord,
   decodeConsumer,
@@ -24,6 +22,7 @@ import { oldestUnfinished } from '../consumers/unfinished.js'
 import { mustReplay } from '../external-projections/outdated.js'
 import { type ExpiryStep, newestDue, spare } from '../folds/expiry-step.js'
 import { spareBehindProvisional } from '../folds/provisional-snapshots.js'
+import { DeadlineLosses } from './deadline-losses.js'
 import { filterOf, holdNameOf, NeedRecords } from './need-records.js'
 
 /** The name of the hold for folds that may have no record yet. */
@@ -38,12 +37,14 @@ interface Held {
 
 export class Holds {
   readonly needs: NeedRecords
+  readonly losses: DeadlineLosses
   readonly #session: Session
   readonly #state: StateLog
   readonly #time: Time
 
   constructor(session: Session, state: StateLog, time: Time) {
     this.needs = new NeedRecords(session, state, time)
+    this.losses = new DeadlineLosses(session, state)
     this.#session = session
     this.#state = state
     this.#time = time
@@ -60,8 +61,7 @@ export class Holds {
 
   /** Spares the due events that are held. Call it last, because sparing one event keeps its entity from expiring whole. */
   async spare(step: ExpiryStep, rule: CheckedRule): Promise<void> {
-    // A deadline does not wait for a state log that cannot be written.
-    if (step.isDeadline) return this.#countLosses(step).catch(() => {})
+    if (step.isDeadline) return this.losses.announce(step)
     const source = { session: this.#session, state: this.#state }
     if (rule.behindSnapshot !== undefined)
       await spareBehindProvisional(source, step, rule.behindSnapshot)
@@ -104,21 +104,6 @@ export class Holds {
     if (held === null) return
     const name = holdNameOf(need)
     step.report({ name, reason: reasonOf(need, name), isCurrent: () => this.needs.has(need) })
-  }
-
-  /** Raises the count of each consumer that has acknowledged a loss, and is about to miss more events. */
-  async #countLosses(step: ExpiryStep): Promise<void> {
-    const note = { expiry: this.#session.native.expiries }
-    for await (const page of this.#state.find('consumer', '')) {
-      for (const { name, value } of page) {
-        if (!value) continue
-        const { since, filters, after } = decodeConsumer(value)
-        if ((await readHandover(this.#state, name, since)).counted === undefined) continue
-        const window = { after: positionOf(after) }
-        if (await newestDue(step, this.#session.withOtherNames(filters), window))
-          await applyNote(this.#state, { name, since, note })
-      }
-    }
   }
 
   /** Reports the consumers that hold due events, and returns what to spare for them. */

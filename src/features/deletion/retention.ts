@@ -331,7 +331,10 @@ export class RetentionRules {
         this.#setStatus(RULES_LOST, RULES_LOST)
       }
     }
-    if (this.#failing.has(noting)) pause = Math.min(pause ?? RETRY_MS, RETRY_MS)
+    const marking = 'record that consumers have missed events'
+    await run(marking, () => this.holds.losses.confirm())
+    if (this.#failing.has(noting) || this.#failing.has(marking))
+      pause = Math.min(pause ?? RETRY_MS, RETRY_MS)
     const took = now() - startedAt
     // Reclaiming space is not awaited, because it may take long and must not delay the next run.
     const task = 'remove from the files what retention rules have hidden'
@@ -380,6 +383,8 @@ export class RetentionRules {
         const hidden = found === null ? 0 : await this.#projections.hide(step, spareHeld)
         trace.events += hidden
         if (hidden > 0) this.#space.grow()
+        // Each run of all rules tries again, and lists a failure.
+        await this.holds.losses.confirm().catch(() => this.begin(RETRY_MS))
         if (isOutdated?.() === false) await this.#pause()
       }
     } catch (error) {

@@ -128,10 +128,9 @@ function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerR
       'DEAD_LETTERS',
       `The consumer '${name}' has ${parked} dead ${parked === 1 ? 'letter' : 'letters'}. Read them with consumers.parked(), fix the cause, and call consumers.retry() or consumers.skip().`,
     )
-  const { missed, acknowledgedMissed = 0 } = info
-  if (missed > acknowledgedMissed) {
-    const known = acknowledgedMissed > 0 ? `, ${acknowledgedMissed} of them acknowledged` : ''
-    const message = `The consumer '${name}' has missed ${missed} ${missed === 1 ? 'event' : 'events'}${known}. Such events have expired, were lost to damage or cannot be decrypted. Make up for their work if necessary, and call consumers.acknowledgeMissed() or pass --acknowledge-missed, with that count.`
+  const { missed, lossMark } = info
+  if (lossMark !== undefined) {
+    const message = `The consumer '${name}' has missed ${missed} ${missed === 1 ? 'event' : 'events'}. Such events have expired, were lost to damage or cannot be decrypted. Make up for their work if necessary, and call consumers.acknowledgeMissed() or pass --acknowledge-missed, with the loss mark ${lossMark}.`
     found.push({ code: 'EVENTS_MISSED', name, message })
   }
   return found

@@ -108,7 +108,7 @@ export const CONSUMER_ROUTES: readonly Route[] = [
     summary: 'Acknowledges the events that a consumer has missed',
     parameters: [CONSUMER],
     body: jsonBody(
-      onlyOf({ missed: about(COUNT, 'The count that you have seen. Later losses stay listed.') }),
+      onlyOf({ lossMark: about(COUNT, 'The mark that you have seen. Later losses stay listed.') }),
     ),
     answers: { 200: json('The consumer.', ref('Consumer')) },
     problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS, 409: 'The store is read-only.' },

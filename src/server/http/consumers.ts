@@ -92,7 +92,7 @@ export async function skipParked(call: HttpCall): Promise<void> {
 }
 
 export async function acknowledgeMissed(call: HttpCall): Promise<void> {
-  const { missed } = await readObject(call.exchange, ['missed'])
-  await call.store.consumers.acknowledgeMissed(await nameOf(call), missed as number)
+  const { lossMark } = await readObject(call.exchange, ['lossMark'])
+  await call.store.consumers.acknowledgeMissed(await nameOf(call), lossMark as number)
   await showConsumer(call)
 }

@@ -257,7 +257,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     position: POSITION,
     lag: COUNT,
     missed: COUNT,
-    'acknowledgedMissed?': COUNT,
+    'lossMark?': COUNT,
     unfinished: COUNT,
     parked: COUNT,
     scheduled: COUNT,

@@ -14,8 +14,8 @@ import { decodeRecord, encodeRecord } from '../../../log/state/records.js'
 import type { StateLog } from '../../../log/state/state-log.js'
 import type { Checkpoint } from '../../../types/index.js'
 import { NOTE_HANDOVER } from '../calls.js'
-import { handoverName, nullIfLost, readRecord } from '../state/records.js'
-import type { HandoverNote, NamedNote, Period } from './protocol.js'
+import { type ConsumerRecord, handoverName, nullIfLost, readRecord } from '../state/records.js'
+import type { Acknowledgement, HandoverNote, NamedNote, Period } from './protocol.js'
 
 /** How many finished events a handover remembers. */
 const MAX_FINISHED = 64
@@ -31,15 +31,17 @@ export interface Handover {
   readonly waiting: readonly (readonly [filtersId: string, after: number])[]
   /** The consumer's earlier filters, oldest first. */
   readonly periods: readonly Period[]
-  /** The count of missed events that was last acknowledged. */
-  readonly acknowledged?: number
-  /** How many events the consumer has missed at least. It is kept from the first acknowledgement on, and never falls. */
-  readonly counted?: number
-  /** The number of the store's expiries before the last one that was counted. */
+  readonly acknowledged?: Acknowledgement
+  /** The sum of what the consumer's losses add to its loss mark. */
+  readonly losses?: number
+  /** The number of the store's expiries before the last loss to a deadline. That loss counts once there are more. */
   readonly expiry?: number
   /** The position of the last event that was counted because it was lost to damage. */
   readonly damagedAt?: number | undefined
 }
+
+/** The loss mark of a consumer that has no loss noted. */
+const FIRST_MARK = 1
 
 export const filtersIdOf = (filters: readonly CheckedFilter[]): string =>
   createHash('sha256').update(stringifyJson(filters)).digest('base64url')
@@ -97,25 +99,6 @@ export function sendNote(
   return writer.call(NOTE_HANDOVER, { name, since, note }).catch(() => {})
 }
 
-/** Returns a function that adds to a consumer's count of missed events. It sends one note at a time. */
-export function missedNotes(
-  context: StoreContext,
-  name: string,
-  since: string,
-): (count: number) => void {
-  let unsent = 0
-  const send = async (): Promise<void> => {
-    for (let missed = unsent; missed > 0; missed = unsent) {
-      await sendNote(context, name, since, { missed })
-      unsent -= missed
-    }
-  }
-  return (count) => {
-    unsent += count
-    if (unsent === count) void send()
-  }
-}
-
 /**
  * Returns the note for a consumer that begins at a checkpoint, if it needs one. The start of the log means the events
  * that are left, so those that are gone by then count as acknowledged.
@@ -125,10 +108,24 @@ export async function noteOfStart(
   filters: readonly CheckedFilter[],
   after: Checkpoint | number,
 ): Promise<HandoverNote | undefined> {
-  const acknowledged = positionOf(after) < 0 ? await countMissed(session, filters, {}) : 0
-  if (acknowledged === 0) return undefined
+  const missed = positionOf(after) < 0 ? await countMissed(session, filters, {}) : 0
+  if (missed === 0) return undefined
   const damagedAt = await newestDamaged(session, filters, after)
-  return { acknowledged, counted: acknowledged, damagedAt }
+  const { losses = 0 } = withDamage(decode(undefined, ''), damagedAt)
+  return { acknowledged: { mark: FIRST_MARK + losses, missed }, damagedAt }
+}
+
+/** Returns a consumer's present loss mark, the damage that it includes, and the last acknowledgement. */
+export async function readLosses(
+  { session, state }: StoreContext,
+  name: string,
+  { since, filters, after }: ConsumerRecord,
+): Promise<Pick<Handover, 'acknowledged' | 'damagedAt'> & { readonly mark: number }> {
+  const damagedAt = await newestDamaged(session, filters, after)
+  const handover = withDamage(await readHandover(state, name, since), damagedAt)
+  const { losses = 0, expiry = -1 } = handover
+  const announced = expiry < session.native.expiries ? 0 : 1
+  return { ...handover, mark: FIRST_MARK + losses - announced }
 }
 
 /** Returns the position of the newest matching event after a checkpoint that a repair has given up. */
@@ -145,35 +142,40 @@ export async function newestDamaged(
   return found?.position
 }
 
-/** Adds a loss to the count, if the handover has one. */
-function withLoss(handover: Handover, missed: number, cause?: Partial<Handover>): Handover {
-  const { counted } = handover
-  return counted === undefined ? handover : { ...handover, ...cause, counted: counted + missed }
-}
+const withLosses = (handover: Handover, losses: number, cause?: Partial<Handover>): Handover => ({
+  ...handover,
+  ...cause,
+  losses: (handover.losses ?? 0) + losses,
+})
 
-/** A repair runs without the state log, so its losses are counted by whichever process first finds them. */
-export const withDamage = (handover: Handover, damagedAt: number | undefined): Handover =>
+/**
+ * A repair runs without the state log, so its losses are counted by whichever process first finds them. The position is
+ * added, so that a second repair raises the mark even if the first has no note yet.
+ */
+const withDamage = (handover: Handover, damagedAt: number | undefined): Handover =>
   damagedAt === undefined || damagedAt === handover.damagedAt
     ? handover
-    : withLoss(handover, 1, { damagedAt })
+    : withLosses(handover, damagedAt + 1, { damagedAt })
 
 function withNote(handover: Handover, note: HandoverNote): Handover {
   const { finished, waiting, periods } = handover
   if ('acknowledged' in note) {
-    const { acknowledged = 0, counted = 0, damagedAt } = handover
-    return {
-      ...handover,
-      acknowledged: Math.max(acknowledged, note.acknowledged),
-      counted: Math.max(counted, note.counted),
-      damagedAt: note.damagedAt ?? damagedAt,
+    const { mark = 0, missed = 0 } = handover.acknowledged ?? {}
+    const acknowledged = {
+      mark: Math.max(mark, note.acknowledged.mark),
+      missed: Math.max(missed, note.acknowledged.missed),
     }
+    return { ...withDamage(handover, note.damagedAt), acknowledged }
   }
-  if ('missed' in note) return withLoss(handover, note.missed)
+  if ('losses' in note) {
+    const { losses, damagedAt = handover.damagedAt } = note
+    return withLosses(handover, losses, { damagedAt })
+  }
   if ('damagedAt' in note) return withDamage(handover, note.damagedAt)
   if ('expiry' in note) {
-    // A rule tries again if its expiry has failed.
-    const isListed = note.expiry === handover.expiry && handover.counted !== handover.acknowledged
-    return isListed ? handover : withLoss(handover, 1, note)
+    const { expiry = -1 } = handover
+    if (note.expiry === expiry) return handover
+    return withLosses(handover, 1, { expiry: Math.max(expiry, note.expiry) })
   }
   if ('finished' in note) {
     const all = new Set([...finished, ...note.finished])

@@ -45,22 +45,24 @@ export interface Period {
   readonly upTo: number
 }
 
+/** A loss mark that an operator has seen, and the count of missed events when it was acknowledged. */
+export interface Acknowledgement {
+  readonly mark: number
+  readonly missed: number
+}
+
 /**
  * A change to the handover. `finished` lists events that succeeded. `waits` announces a standby with other filters.
  * `begins` announces that an owner has taken over with new filters. Those two hold the id of those filters.
- * `acknowledged` is the count of missed events that an operator has seen, and `counted` the count at that moment. `missed`
- * adds to the count. `expiry` and `damagedAt` identify a loss of unknown size, which adds one.
+ * `losses` raises the loss mark, and includes the damage that it names. `expiry` and `damagedAt` identify a loss, which
+ * raises the mark only once.
  */
 export type HandoverNote =
   | { readonly finished: readonly Checkpoint[] }
   | { readonly waits: string; readonly after: number }
   | { readonly begins: string; readonly ended: Period }
-  | {
-      readonly acknowledged: number
-      readonly counted: number
-      readonly damagedAt: number | undefined
-    }
-  | { readonly missed: number }
+  | { readonly acknowledged: Acknowledgement; readonly damagedAt: number | undefined }
+  | { readonly losses: number; readonly damagedAt?: number | undefined }
   | { readonly expiry: number }
   | { readonly damagedAt: number }
 

@@ -11,7 +11,7 @@ import type { Session } from '../../../log/read/session.js'
 import { readHead, readLastVersion } from '../../../log/read/single-events.js'
 import { checkpointBefore, Follower, type FollowStart } from '../../../log/subscribe/follower.js'
 import type { Checkpoint } from '../../../types/index.js'
-import { SAVE_CONSUMER } from '../calls.js'
+import { NOTE_HANDOVER, SAVE_CONSUMER } from '../calls.js'
 import { withStoredNames } from '../due.js'
 import { CrashDetector } from '../handler/crashes.js'
 import type { DeliveryOwner } from '../handler/delivery.js'
@@ -21,13 +21,12 @@ import { backfill, periodOf, type Standby } from '../ownership/backfill.js'
 import { refuseSkipping } from '../ownership/filter-changes.js'
 import {
   filtersIdOf,
-  missedNotes,
   newestDamaged,
   noteOfStart,
   readHandover,
   sendNote,
-  withDamage,
 } from '../ownership/handover.js'
+import { lossNotes } from '../ownership/loss-notes.js'
 import {
   type ConsumerRecord,
   type LeasingRecord,
@@ -100,8 +99,8 @@ export async function prepare(
     await writer.call(SAVE_CONSUMER, { ...saved, name, holding: owner.holding })
   }
   const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
-  const onMissed = missedNotes(context, name, since)
-  const state = new ConsumerState({ context, name, stored, record, limits, write, onMissed })
+  const losses = lossNotes(context, name, since)
+  const state = new ConsumerState({ context, name, stored, record, limits, write, losses })
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined && record.waiting === undefined) await removeUnusedPages(state)
   const oldKeys = regroups ? await regroup(state, stored) : []
@@ -124,20 +123,23 @@ export async function prepare(
   const ofStart = isFresh && (await noteOfStart(context, filters, after))
   await state.save('always')
   if (ofStart) await sendNote(context, name, since, ofStart)
-  const damagedAt = await newestDamaged(session, filters, after)
-  if (damagedAt !== undefined) await sendNote(context, name, since, { damagedAt })
   if (ended) await sendNote(context, name, since, { begins: filtersIdOf(filters), ended })
   if (regroups) {
     // The new `since` has discarded the handover, which standbys with other filters still need.
     const previous = ended ? [[filtersIdOf(ended.filters), ended.upTo] as const] : []
     for (const [waits, after] of [...handover.waiting, ...previous])
       await sendNote(context, name, since, { waits, after })
-    const { acknowledged = 0, counted: before = 0 } = withDamage(handover, damagedAt)
-    const counted = before + state.missed - (stored.missed ?? 0)
-    if (acknowledged > 0) await sendNote(context, name, since, { acknowledged, counted, damagedAt })
+    const { acknowledged, damagedAt } = handover
+    const carried = (handover.losses ?? 0) + state.missed - (stored.missed ?? 0)
+    // An acknowledgement without the losses would cover later ones.
+    if (carried > 0)
+      await writer.call(NOTE_HANDOVER, { name, since, note: { losses: carried, damagedAt } })
+    if (acknowledged) await sendNote(context, name, since, { acknowledged, damagedAt })
     for (const key of staleKeys) state.pendingWrites.keys.set(key, undefined)
     await state.save()
   }
+  const damagedAt = await newestDamaged(session, filters, after)
+  if (damagedAt !== undefined) await sendNote(context, name, since, { damagedAt })
   const origin = { context, name, generation, lineage: options.lineage }
   const finished = handover.finished.filter((one) => due || !state.schedule.isDone(positionOf(one)))
   return {

@@ -22,9 +22,15 @@ import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
 import { WaitingKeys } from './waiting-keys.js'
 
+export interface LossNotes {
+  add(): void
+  /** Resolves once every added loss has raised the consumer's loss mark. */
+  stored(): Promise<void>
+}
+
 export interface StateOptions {
-  /** Receives the number of newly missed events that only the consumer's state knows of. */
-  readonly onMissed?: ((count: number) => void) | undefined
+  /** Records the losses that only the consumer's state knows of. */
+  readonly losses?: LossNotes | undefined
   readonly context: StoreContext
   readonly name: string
   /** The record that is in the state log, or undefined for a new consumer. */
@@ -68,7 +74,7 @@ export class ConsumerState {
    * them, so they count as missed only in what is saved.
    */
   readonly #missedIfStopped = new Map<string, number>()
-  readonly #onMissed: StateOptions['onMissed']
+  readonly #losses: LossNotes | undefined
   readonly #write: SaveCall
   readonly #saving = new Mutex()
   /** A save that is waiting for the previous one to end. */
@@ -82,20 +88,20 @@ export class ConsumerState {
     name: string,
     record: ConsumerRecord,
     write: SaveCall,
-    onMissed?: StateOptions['onMissed'],
+    losses?: LossNotes,
   ) {
     const limits = { concurrency: 0, window: 0, slow: 0 }
-    return new ConsumerState({ context, name, stored: record, record, limits, write, onMissed })
+    return new ConsumerState({ context, name, stored: record, record, limits, write, losses })
   }
 
-  constructor({ context, name, stored, record, limits, write, onMissed }: StateOptions) {
+  constructor({ context, name, stored, record, limits, write, losses }: StateOptions) {
     this.context = context
     this.name = name
     this.record = record
     this.missed = record.missed ?? 0
     this.#stored = stored
     this.#write = write
-    this.#onMissed = onMissed
+    this.#losses = losses
     const readPage = (page: string): Promise<Uint8Array> => this.#readPage(page)
     this.timers = new DueQueue('timers/', readPage, record.timers)
     this.#retries = new DueQueue('retries/', readPage, record.waiting?.index?.retries)
@@ -197,13 +203,12 @@ export class ConsumerState {
   /** Counts an event that is skipped because it cannot be decrypted. */
   countSkipped(): void {
     this.missed++
-    this.#onMissed?.(1)
+    this.#losses?.add()
   }
 
   /** Events after the saved checkpoint were counted when they were hidden. */
   #reportHidden(count: number, after: number): void {
-    if (count > 0 && after < positionOf((this.#stored ?? this.record).after))
-      this.#onMissed?.(count)
+    if (count > 0 && after < positionOf((this.#stored ?? this.record).after)) this.#losses?.add()
   }
 
   /**
@@ -326,6 +331,8 @@ export class ConsumerState {
     const { session } = this.context
     if (this.#isClosed) throw consumerRunning(this.name, undefined, 'elsewhere')
     await this.hooks?.sync()
+    // No later run would find a loss that this save has passed.
+    await this.#losses?.stored()
     const dependsOn = await readHead(session)
     const hasMoved = checkpoint > positionOf(planned.record.after)
     const after = hasMoved ? await checkpointAt(session, checkpoint) : planned.record.after
