@@ -142,7 +142,9 @@ export function readSubmission(bytes: Uint8Array): PackedAppend[] {
     const eventCount = from.u32()
     const mapCount = from.u32()
     const unlessCount = from.u32()
-    from.raw(from.u32())
+    const restrictionLength = from.u32()
+    from.at += 4
+    from.raw(restrictionLength)
     const map = Array.from({ length: mapCount }, (): [string, number, number] => [
       from.text(),
       from.u8(),

@@ -6,13 +6,11 @@ import { join } from 'node:path'
 import sqlite from 'node-sqlite3-wasm'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type NewEvent, Store } from '../../index.js'
-import { closed, overloaded } from '../../src/base/errors.js'
+import { overloaded } from '../../src/base/errors.js'
 import { connect as connectHttp } from '../../src/client/index.js'
-import { DECLARE_PERSONAL } from '../../src/features/encryption/declaration-calls.js'
 import { DeclarationRecord } from '../../src/features/encryption/declaration-record.js'
 import { KeyCache } from '../../src/features/encryption/key-cache.js'
 import { projectInto } from '../../src/sql/index.js'
-import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { gate, nodeOf } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
@@ -282,65 +280,6 @@ describe('a new release changes a field that the old one filters on', () => {
       key.release()
       await using next = await opening
       await expect(next.query(match).count()).rejects.toThrow(MISSES)
-    })
-
-    test('an append that was packed before the new version is noticed', async () => {
-      const { connect } = await releases()
-      await using old = await connect(SECRET_CITY)
-      const key = holdKey('provide', 'e')
-      const appending = old.append(event)
-      await key.reached
-      await using next = await connect(OLD)
-      key.release()
-      await appending
-      await vi.waitFor(() => expect(next.query(match).count()).rejects.toThrow(MISSES), 20_000)
-    })
-
-    test.each(['is running', 'starts later'])(
-      'an append that is stored late is noticed without its sender, by a process that %s',
-      async (when) => {
-        const { connect } = await releases()
-        await using old = await connect(SECRET_CITY)
-        const key = holdKey('provide', 'e')
-        const appending = old.append(event)
-        await key.reached
-        // The sender does nothing but its append, as if it were killed once that is stored.
-        const { writer } = contextOf(old, 'append')
-        const call = writer.call.bind(writer)
-        vi.spyOn(writer, 'call').mockImplementation((declared, ...rest) =>
-          declared === DECLARE_PERSONAL ? Promise.reject(closed()) : call(declared, ...rest),
-        )
-        let next = await connect(OLD)
-        if (when === 'starts later') await next.close()
-        key.release()
-        await appending
-        await old.close()
-        if (when === 'starts later') next = await connect(OLD)
-        await using reader = next
-        const refused = () => expect(reader.query(match).count()).rejects.toThrow(MISSES)
-        await (when === 'starts later' ? refused() : vi.waitFor(refused, 20_000))
-      },
-    )
-
-    test('new events are checked for some minutes, and a stalled sender reports its own', async () => {
-      const { connect } = await releases()
-      await using old = await connect(SECRET_CITY)
-      const key = holdKey('provide', 'e')
-      const appending = old.append(event)
-      await key.reached
-      await using next = await connect(OLD)
-      const { queue, writer } = contextOf(next, 'append')
-      const { watched } = queue.declarations.history
-      expect(watched.map(([, field]) => field)).toContain('city')
-      const expired = watched.map(([fact, field, after]) => [fact, field, after, 0] as const)
-      await writer.call(DECLARE_PERSONAL, { facts: {}, watched: expired, unwatched: watched })
-      for (const one of [old, next])
-        await expect
-          .poll(() => contextOf(one, 'append').queue.declarations.history.watched)
-          .toEqual([])
-      key.release()
-      await appending
-      await vi.waitFor(() => expect(next.query(match).count()).rejects.toThrow(MISSES), 20_000)
     })
 
     test('an undeletion outdates the check that is running', async () => {

@@ -364,6 +364,11 @@ export function isRefused(error: unknown): boolean {
   return (error as { code?: unknown } | undefined)?.code === 'ERR_REFUSED'
 }
 
+/** Whether the engine has refused an append only because the declaration of personal data has changed. */
+export function isDeclarationChanged(error: unknown): boolean {
+  return isRefused(error) && (error as { reason?: unknown }).reason === 'declaration'
+}
+
 export function isStateLost(error: unknown): boolean {
   return hasCode(error, 'ERR_STATE_LOST')
 }

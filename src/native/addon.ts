@@ -512,7 +512,7 @@ export interface NativeStore {
    * Replaces the declaration. When this returns, the writer has every submission that `submitUnlessChanged()`
    * has accepted under the earlier one.
    */
-  setDeclaration(text: string): void
+  setDeclaration(text: string, revision: number): void
   /** Records that an event was appended which is not known to follow the declaration. */
   noteUnverified(): void
   /** Whether any thread has called `noteUnverified()` since the store was opened. */

@@ -27,7 +27,9 @@ export const APPEND = {
   conditionCount: 28,
   /** Bytes of the restriction that a server has added for a limited token, or 0. */
   restrictionLength: 32,
-  bytes: 36,
+  /** The first revision of the declaration of personal data under which it must not be stored, or 0 if there is none. */
+  outdatedBy: 36,
+  bytes: 40,
 } as const
 
 /** Flags of an append. */

@@ -52,7 +52,9 @@ layouts! {
         CONDITION_COUNT = 28,
         /// Bytes of the restriction that a server has added for a limited token, or 0.
         RESTRICTION_LENGTH = 32,
-        BYTES = 36,
+        /// The first revision of the declaration of personal data under which it must not be stored, or 0 if there is none.
+        OUTDATED_BY = 36,
+        BYTES = 40,
     }
     /// Flags of an append.
     append_flag: u8 {

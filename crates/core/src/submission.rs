@@ -15,6 +15,8 @@ pub(crate) use forwarding::{RetryContext, as_repeated, is_repeated, pack_for_for
 pub(crate) use guard::Guard;
 pub(crate) use restricted_keys::KeySpace;
 
+use std::num::NonZeroU32;
+
 use crate::chain::MetadataKind;
 use crate::codec::{Reader, f64_at, u8_at, u32_at};
 use crate::derived_id::is_derived;
@@ -68,6 +70,8 @@ pub(crate) struct Append<'a> {
     pub(crate) guard: Option<Box<Guard<'a>>>,
     /// Whether it must not be stored. It is still recognised as a duplicate.
     pub(crate) is_refused: bool,
+    /// The first revision of the declaration of personal data under which it must not be stored.
+    pub(crate) outdated_by: Option<NonZeroU32>,
 }
 
 /// The trailer of an append that arrived by RPC. It lets the sender retry safely, and carries the
@@ -251,6 +255,7 @@ impl<'a> Append<'a> {
             retry_header,
             guard,
             is_refused,
+            outdated_by: NonZeroU32::new(u32_at(fixed, append::OUTDATED_BY)),
         };
         if !restriction.is_empty() {
             restricted::enforce(restriction, &mut append)?;

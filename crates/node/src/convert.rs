@@ -97,6 +97,7 @@ pub fn error_json(error: &Error) -> Value {
         Error::Journal { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
         Error::Bucket { fault, .. } => json!({ "reason": format!("{fault:?}").to_lowercase() }),
         Error::Key { reason, .. } => json!({ "reason": reason.name() }),
+        Error::DeclarationChanged => json!({ "reason": "declaration" }),
         Error::Forbidden { .. } => json!({ "needed": "append" }),
         Error::StateLost { name } => json!({ "lost": name }),
         Error::Io { path, errno, .. } => json!({ "path": path.to_string_lossy(), "errno": errno }),

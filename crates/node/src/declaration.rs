@@ -40,9 +40,12 @@ pub fn first_declaration(store: &Store) -> SharedDeclaration {
 #[napi]
 impl NativeStore {
     /// Replaces the declaration. When this returns, the writer has every submission that `submit_unless_changed()`
-    /// has accepted under the earlier one.
+    /// has accepted under the earlier one, and refuses the appends that `revision` outdates.
     #[napi(catch_unwind)]
-    pub fn set_declaration(&self, text: String) {
+    pub fn set_declaration(&self, text: String, revision: u32) {
+        if let Ok(store) = self.engine() {
+            store.set_declaration_revision(revision);
+        }
         let mut declaration = self.declaration.current.write();
         *declaration = NativeDeclaration { changes: declaration.changes.wrapping_add(1), text };
     }

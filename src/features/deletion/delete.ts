@@ -181,11 +181,14 @@ async function hide(
       partial,
       ...parts,
       members,
-      append: dryRun ? null : append,
       id,
     }
     session.refuseIfClosed()
-    const deleted = await writer.call(dryRun ? DELETE_DRY_RUN : DELETE, removal, { signal })
+    const deleted = dryRun
+      ? await writer.call(DELETE_DRY_RUN, { ...removal, append: null }, { signal })
+      : await queue.sendPacked(append, (packed) =>
+          writer.call(DELETE, { ...removal, append: packed }, { signal }),
+        )
     refreshProjections(context)
     return deleted
   }

@@ -7,7 +7,7 @@ import type { StoreContext } from '../../log/context.js'
 import type { Copy, CopyRecorder } from '../../log/personal/append/copied-envelopes.js'
 import { subjectOf } from '../../log/personal/codec/envelope.js'
 import type { ClearFields, FactField } from '../../log/personal/read/declaration-history.js'
-import { namesOf } from '../../log/personal/read/declarations.js'
+import { clearNames, namesOf } from '../../log/personal/read/declarations.js'
 import { fieldsInEnvelope } from '../../log/personal/read/payloads.js'
 import type { Session } from '../../log/read/session.js'
 import { DECLARE_PERSONAL } from './declaration-calls.js'
@@ -22,11 +22,17 @@ export function copyRecorderOf(
   /** Returns the clear fields of a personal fact that an envelope lacks. Such a field is usually just optional. */
   const absentFields = (fact: string, clear: readonly string[]): string[] | undefined => {
     const declared = declarations.personal?.facts.get(fact)
-    return declared?.except
-      .map((field) => namesOf(declared, field))
+    if (declared === undefined) return undefined
+    const { history, contested } = declarations
+    const newest = clearNames(history.versionsOf(fact).at(-1) ?? declared)
+    const ofNewest = (contested.get(fact) ?? []).filter((name) => newest.includes(name))
+    return [
+      ...declared.except.map((field) => namesOf(declared, field)),
+      ...ofNewest.map((name) => [name]),
+    ]
       .filter((names) => !names.some((name) => clear.includes(name)))
       .flat()
-      .filter((name) => !declarations.history.encryptedFieldsOf(fact).includes(name))
+      .filter((name) => !history.encryptedFieldsOf(fact).includes(name))
   }
   const mayHide = (fact: string, clear: readonly string[]): boolean => {
     const absent = absentFields(fact, clear)
@@ -71,7 +77,7 @@ export function copyRecorderOf(
       if (!hasCode(error, 'ERR_CLOSED')) throw afterAppend(error)
     }
   }
-  return { mayHide, record, recheck }
+  return { absentFields, mayHide, record, recheck }
 }
 
 async function examined({ keys }: Session, copies: readonly Copy[]): Promise<Examined[]> {

@@ -4,7 +4,6 @@ import type {
   ClearFields,
   FactField,
   FieldFindings,
-  WatchedField,
 } from '../../log/personal/read/declaration-history.js'
 import type { DeclaredFact } from '../../log/personal/read/declarations.js'
 import type { CallDeclaration } from '../../log/writer.js'
@@ -22,9 +21,8 @@ export interface DeclareRequest extends FieldFindings {
   readonly isSurvey?: boolean
   /** The history's `checkEpoch` when the check began that has found `clear`. */
   readonly checkEpoch?: number
-  /** The watches that begin, and those that end: see late-events.ts. */
-  readonly watched?: readonly WatchedField[]
-  readonly unwatched?: readonly WatchedField[]
+  /** Makes the call wait until the appends that an earlier history has admitted can be read. */
+  readonly awaitsAppends?: boolean
 }
 
 export const DECLARE_PERSONAL: CallDeclaration<DeclareRequest, void> = {

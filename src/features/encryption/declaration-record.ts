@@ -12,7 +12,6 @@ import {
 import { Mutex } from '../../base/loop/mutex.js'
 import { Task } from '../../base/loop/task.js'
 import { clearInterval, setInterval, type Weak } from '../../base/platform.js'
-import { integer } from '../../base/validate/options.js'
 import { suggest } from '../../base/validate/suggestion.js'
 import { wellFormed } from '../../base/validate/text.js'
 import type { WriterContext } from '../../log/context.js'
@@ -20,10 +19,9 @@ import { appendAsWriter } from '../../log/own-append.js'
 import { DECLARATION } from '../../log/personal/read/clear-data.js'
 import {
   type ClearFields,
-  type DeclarationHistory,
+  DeclarationHistory,
   type FactField,
   LOST_HISTORY,
-  type WatchedField,
 } from '../../log/personal/read/declaration-history.js'
 import { checkClearFacts, checkDeclarations } from '../../log/personal/read/declarations.js'
 import { checkRecord, NO_CONVERSIONS, withProgram } from '../../log/read/conversion-record.js'
@@ -34,6 +32,7 @@ import type { Effect, FencingToken, NewValue } from '../../log/writer.js'
 import { deletionReading } from '../deletion/deletions.js'
 import { ARGUMENT, type DeclareRequest } from './declaration-calls.js'
 import { EncryptedRangesRecord } from './encrypted-ranges.js'
+import { newlyClear } from './loosening.js'
 import { mayHaveLostDeclaration } from './lost-declaration.js'
 import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted } from './tightening.js'
@@ -66,16 +65,6 @@ export function watchDeclaration(weak: Weak<WriterContext & DeclaringContext>): 
     if (context === undefined || context.session.closed) clearInterval(timer)
     else context.declaration.reload().catch(() => {})
   }, WATCH_MS).unref()
-}
-
-function checkWatches(given: readonly WatchedField[] = []): WatchedField[] {
-  if (!Array.isArray(given)) throw invalidArgument('watched', 'must be an array')
-  return given.map((one) => [
-    wellFormed(one?.[0], 'watched'),
-    wellFormed(one[1], 'watched'),
-    integer(one[2], 'watched', -1, Number.MAX_SAFE_INTEGER),
-    integer(one[3], 'watched', 0, Number.MAX_SAFE_INTEGER),
-  ])
 }
 
 export class DeclarationRecord {
@@ -166,14 +155,13 @@ export class DeclarationRecord {
 
   #publish(text: string): void {
     const { addon, queue } = this.#context()
-    addon.setDeclaration(text)
+    addon.setDeclaration(text, new DeclarationHistory(text).revision)
     queue.declarations.setHistory(text)
   }
 
   async declare(request: DeclareRequest): Promise<void> {
     const { facts: given, clearFacts, stored: found, checkEpoch, ...others } = request
-    const { undeclared = [], isSurvey, watched, unwatched, ...findings } = others
-    const [begun, ended] = [checkWatches(watched), checkWatches(unwatched)]
+    const { undeclared = [], isSurvey, awaitsAppends, ...findings } = others
     if (!Array.isArray(undeclared)) throw invalidArgument('undeclared', 'must be an array')
     const envelopes = undeclared.map(
       (one): ClearFields => [
@@ -193,16 +181,20 @@ export class DeclarationRecord {
       tagged: checkStrings(found.tagged, 'stored'),
     }
     await this.#change(
-      (history) =>
-        history
+      (history) => {
+        const next = history
           .declaring(facts)
           .withClear(clear, stored)
           .withUndeclared(envelopes, isSurvey === true)
-          .withWatched(begun, ended)
-          .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] }),
+          .withFindings(checkEpoch === history.checkEpoch ? findings : { ...findings, clear: [] })
+        // Other processes may have encrypted these fields until this very commit.
+        return next.withFindings({ outdated: newlyClear(history, next, facts) })
+      },
       (values, fencingTokens) => context.state.commit(values, fencingTokens),
     )
+    // The commit of a node follows all such appends in the journal.
     if (context.info.isNode) return
+    if (awaitsAppends === true) await appendAsWriter(context, [])
     const enforcing = this.#enforceAfterPending().catch(() => {})
     // Wait only if no appends are queued. They may be held up by a long call, or be waiting for this very call.
     if (facts.size > 0 && context.queue.size === 0) await enforcing

@@ -3,12 +3,10 @@
 import { describe } from '../../base/describe.js'
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { Task } from '../../base/loop/task.js'
-import { within } from '../../base/loop/time.js'
 import { wellFormed } from '../../base/validate/text.js'
 import { memberPath } from '../../log/codec/json.js'
 import type { StoreContext } from '../../log/context.js'
 import { howToDeclare, type StoredInClear } from '../../log/personal/read/clear-data.js'
-import type { FieldFindings } from '../../log/personal/read/declaration-history.js'
 import { clearNames } from '../../log/personal/read/declarations.js'
 import { newestPosition } from '../../log/read/session.js'
 import {
@@ -17,22 +15,17 @@ import {
   ENCRYPT_DROPPED,
   STOP_ENCRYPTING,
 } from './declaration-calls.js'
-import { followWatches, newlyClear, watchesOf } from './late-events.js'
-import { checkInBackground, checkLoosening, fieldsToRecheck } from './loosening.js'
+import {
+  checkInBackground,
+  checkLoosening,
+  fieldsToRecheck,
+  finishCheck,
+  type LooseningCheck,
+  newlyClear,
+} from './loosening.js'
 import { findStoredInClear } from './stored-in-clear.js'
 import { checkFirstEncrypted, checkTightening } from './tightening.js'
 import { recordEncryptOption, surveyUndeclared } from './undeclared-envelopes.js'
-import { fieldsChangedSince } from './undeletions.js'
-
-/** How long opening waits for the events of a watch that other processes have left. */
-const WATCHED_AT_START_MS = 2000
-
-/** The findings of a check, and the state of the log in which it began. */
-interface Check {
-  readonly head: number
-  readonly deletionEpoch: number
-  readonly findings: FieldFindings
-}
 
 /**
  * Records this process's declaration in the store, and resolves after the first attempt. A store must open even if its
@@ -67,16 +60,8 @@ export async function recordOwnDeclaration(
   await findStored().catch(() => {})
   refuseUndeclaredSchemas(store)
   if (!store.maySaveState) return
-  const checkWatched = session.keys && followWatches(store)
-  if (checkWatched !== undefined) {
+  if (session.keys !== undefined) {
     checkInBackground(store)
-    // The task reports a failure, and finishes a long check.
-    if (declarations.history.watched.length > 0)
-      await within(
-        WATCHED_AT_START_MS,
-        checkWatched().catch(() => {}),
-        undefined,
-      )
     await surveyUndeclared(store)
   }
   if (!isGiven && ownClear.length === 0) return
@@ -88,26 +73,23 @@ export async function recordOwnDeclaration(
     waiting: { text },
     listedIn: session.health.conditions,
   })
-  let checked: Check | undefined
+  let checked: LooseningCheck | undefined
   let needsRecheck = fieldsToRecheck(declarations.history, own).length > 0
   const declare = async (): Promise<void> => {
     const { history, isRecorded } = declarations
     if (!needsRecheck && isRecorded && history.declaring(own) === history) return
     await checkTightening(store)
     checked ??= {
+      history,
       head: await newestPosition(session),
       deletionEpoch: session.native.deletionEpoch,
       findings: await checkLoosening(store),
     }
-    const { head, deletionEpoch, findings } = checked
-    const facts = Object.fromEntries(own)
-    const added = newlyClear(history, history.declaring(own).withFindings(findings))
-    const request = { facts, clearFacts: ownClear, stored, watched: watchesOf(added, head) }
-    await writer.call(DECLARE_PERSONAL, { ...request, ...findings })
-    if (added.length > 0) await checkWatched?.().catch(() => {})
-    // An undeletion during the check did not know these fields yet.
-    const outdated = await fieldsChangedSince(session, added, head, deletionEpoch)
-    if (outdated.length > 0) await writer.call(DECLARE_PERSONAL, { facts: {}, outdated })
+    const { history: before, findings } = checked
+    const added = newlyClear(before, before.declaring(own).withFindings(findings), own)
+    const request = { facts: Object.fromEntries(own), clearFacts: ownClear, stored, ...findings }
+    await writer.call(DECLARE_PERSONAL, { ...request, awaitsAppends: added.length > 0 })
+    await finishCheck(store, checked, added)
     checked = undefined
     needsRecheck = false
   }

@@ -2,6 +2,9 @@
 // that was encrypted so far. Only the stored events can tell which. While the store opens, only the newest events are
 // read. If there are more, or a read fails, the name is recorded as *unchecked*, and all events are read in the
 // background.
+//
+// Other processes may append until the version is committed. So that commit marks every such name as unchecked, and the
+// events up to it are read afterwards. Later appends know the version, or are refused: see outdated-appends.ts.
 import { hasCode, invalidArgument } from '../../base/errors.js'
 import { backoffMs, isTemporary, Task } from '../../base/loop/task.js'
 import { TIMEOUTS } from '../../base/timeouts.js'
@@ -24,9 +27,59 @@ import { LogQuery } from '../../log/read/query.js'
 import type { Session } from '../../log/read/session.js'
 import type { Window } from '../../log/read/window.js'
 import { ARGUMENT, DECLARE_PERSONAL } from './declaration-calls.js'
+import { fieldsChangedSince } from './undeletions.js'
 
 /** How many events of a fact are decrypted while the store opens. */
 const EVENTS_AT_START = 1000
+
+/** The findings of a check, and the state of the store in which it began. */
+export interface LooseningCheck {
+  readonly history: DeclarationHistory
+  readonly head: number
+  readonly deletionEpoch: number
+  readonly findings: FieldFindings
+}
+
+const without = (all: readonly FactField[], known: readonly FactField[]): FactField[] =>
+  all.filter(([fact, field]) => !known.some((one) => one[0] === fact && one[1] === field))
+
+/** Returns the clear fields of `declared` that a process which follows `before` may encrypt without recording it. */
+export function newlyClear(
+  before: DeclarationHistory,
+  next: DeclarationHistory,
+  declared: Declarations,
+): FactField[] {
+  const ofUndeclared = [...before.undeclared.keys()].flatMap((fact) =>
+    (next.inForce.get(fact)?.except ?? []).map((field) => [fact, field] as const),
+  )
+  return without([...next.assumedClear, ...ofUndeclared], before.assumedClear).filter(
+    ([fact, field]) => {
+      const own = declared.get(fact)
+      return own !== undefined && clearNames(own).includes(field)
+    },
+  )
+}
+
+/**
+ * Extends a check to the events that were stored until its version was committed, and records the result. `fields` are
+ * those that the commit has marked as unchecked. Any that this leaves are checked in the background.
+ */
+export async function finishCheck(
+  { session, writer }: StoreContext,
+  { history, head, deletionEpoch, findings }: LooseningCheck,
+  fields: readonly FactField[],
+): Promise<void> {
+  // An undeletion during the check did not know these fields yet.
+  const restored = await fieldsChangedSince(session, fields, head, deletionEpoch)
+  const results = { encrypted: [] as FactField[], clear: [] as FactField[] }
+  for (const one of without(fields, [...(findings.unchecked ?? []), ...restored])) {
+    const found = await isEncrypted(session, one[0], [one[1]], { after: head }).catch(() => {})
+    if (found !== undefined) results[found ? 'encrypted' : 'clear'].push(one)
+  }
+  if (results.encrypted.length + results.clear.length === 0) return
+  // The commit has raised the epoch once.
+  await writer.call(DECLARE_PERSONAL, { facts: {}, ...results, checkEpoch: history.checkEpoch + 1 })
+}
 
 /**
  * Checks the fields that this process's declaration is the first to leave clear. Rejects if such a field is searchable
@@ -152,6 +205,7 @@ export function checkInBackground({ session, queue, writer }: StoreContext): voi
     const { signal } = current.reading
     const { checkEpoch } = declarations.history
     try {
+      await writer.call(DECLARE_PERSONAL, { facts: {}, awaitsAppends: true })
       const found = await isEncrypted(session, one[0], [one[1]], { signal })
       await writer.call(DECLARE_PERSONAL, {
         facts: {},

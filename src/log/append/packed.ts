@@ -36,6 +36,14 @@ export function setFlag(submission: Uint8Array, start: number, flag: number): vo
   submission[start + APPEND.flags] = (submission[start + APPEND.flags] as number) | flag
 }
 
+/** Returns the revision of the declaration of personal data that outdates the append at an offset, or 0. */
+export const markAt = (submission: Uint8Array, start: number): number =>
+  viewOf(submission).getUint32(start + APPEND.outdatedBy, true)
+
+export function setMark(submission: Uint8Array, start: number, mark: number): void {
+  viewOf(submission).setUint32(start + APPEND.outdatedBy, mark, true)
+}
+
 /** Returns the offsets at which the appends of a submission end. Throws if their lengths are inconsistent. */
 export function endsOf(submission: Uint8Array): number[] {
   const view = viewOf(submission)

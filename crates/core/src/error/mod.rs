@@ -370,6 +370,10 @@ pub enum Error {
     /// its caller the reason.
     #[error("the append was refused; nothing was written")]
     Refused,
+    /// An append was packed under an earlier declaration of personal data. Its sender checks it
+    /// again, and resends it.
+    #[error("the declaration of personal data has changed; nothing was written")]
+    DeclarationChanged,
     /// An error of another node, or of the journal, as the caller has described it.
     #[error("{0}")]
     Relayed(String),
@@ -431,7 +435,7 @@ impl Error {
             Self::Bucket { .. } => "ERR_BUCKET",
             Self::Forbidden { .. } => "ERR_FORBIDDEN",
             Self::Outdated => "ERR_OUTDATED",
-            Self::Refused => "ERR_REFUSED",
+            Self::Refused | Self::DeclarationChanged => "ERR_REFUSED",
             Self::Closed => "ERR_CLOSED",
             Self::Cancelled => "ERR_CANCELLED",
         }

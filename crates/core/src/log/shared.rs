@@ -2,7 +2,7 @@
 //! log, and the watermark, below which readers see events.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{FairMutex, Mutex, RwLock};
@@ -65,6 +65,8 @@ pub(crate) struct Shared {
     /// The error that all writes fail with while `is_fenced` is set.
     fence: Mutex<Option<Error>>,
     is_fenced: AtomicBool,
+    /// The revision of the declaration of personal data, as the binding has announced it.
+    declaration_revision: AtomicU32,
     closed: AtomicBool,
     /// Held while a damaged index is rebuilt, so that only one thread does it.
     pub(crate) rebuilding: FairMutex<()>,
@@ -108,6 +110,7 @@ impl Shared {
             poisoned: Mutex::default(),
             fence: Mutex::default(),
             is_fenced: AtomicBool::new(false),
+            declaration_revision: AtomicU32::new(0),
             closed: AtomicBool::new(false),
             rebuilding: FairMutex::default(),
             rebuild: VisibleProgress::default(),
@@ -306,6 +309,14 @@ impl Shared {
         let mut fence = self.fence.lock();
         self.is_fenced.store(error.is_some(), Ordering::Relaxed);
         *fence = error;
+    }
+
+    pub(crate) fn declaration_revision(&self) -> u32 {
+        self.declaration_revision.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_declaration_revision(&self, revision: u32) {
+        self.declaration_revision.store(revision, Ordering::SeqCst);
     }
 
     /// Fails if this writer is fenced because another one has taken over.

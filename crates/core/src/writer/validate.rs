@@ -1,5 +1,6 @@
-//! Validates an append and adds it to the group. The checks come in this order: ids, a refusal, expected
-//! versions, the guard, conditions, the highest position. `Append::decode` has checked the arguments and their limits.
+//! Validates an append and adds it to the group. The checks come in this order: ids, a refusal, the
+//! revision of the declaration, expected versions, the guard, conditions, the highest position. `Append::decode` has
+//! checked the arguments and their limits.
 //! Any verdict takes effect only when everything that it depends on is released.
 
 use smallvec::SmallVec;
@@ -72,6 +73,10 @@ impl Sequencer {
         }
         if append.is_refused {
             return Err(Error::Refused);
+        }
+        if append.outdated_by.is_some_and(|first| self.shared.declaration_revision() >= first.get())
+        {
+            return Err(Error::DeclarationChanged);
         }
         let slots = self.check_expected(append, &view)?;
         self.check_guard(append, &view)?;

@@ -15,6 +15,8 @@ export interface Copy extends EventNames {
 }
 
 export interface CopyRecorder {
+  /** Returns the fields that filters expect in the clear, and that such an envelope lacks. Undefined unless the fact is personal. */
+  absentFields(fact: string, clear: readonly string[]): readonly string[] | undefined
   /** Whether filters might miss an envelope that has only these fields in the clear. */
   mayHide(fact: string, clear: readonly string[]): boolean
   /** Records what envelopes hide. Returns the fields that it could not check, and has marked for a check of all events. */
@@ -28,7 +30,22 @@ export interface CopyingAppend extends OwningAppend {
   afterStoring?: (() => Promise<void>) | undefined
 }
 
+export function recheckAfterStoring(
+  owner: CopyingAppend,
+  recorder: CopyRecorder,
+  unchecked: readonly FactField[],
+): void {
+  if (unchecked.length === 0) return
+  // An append that is packed in parts has a list for each.
+  const before = owner.afterStoring
+  owner.afterStoring = async () => {
+    await Promise.all([before?.(), recorder.recheck(unchecked)])
+  }
+}
+
 export class CopiedEnvelopes {
+  /** Whether the append that is being packed has any. */
+  hasAny = false
   /** Whether the append that is being packed cannot wait. */
   isSynchronous = false
   /** The append that is being packed. */
@@ -48,6 +65,7 @@ export class CopiedEnvelopes {
 
   /** Notes the envelope of the event whose header is at `eventAt`. */
   add(copy: Copy, eventAt: number): void {
+    this.hasAny = true
     if (!this.#store.copyRecorder?.mayHide(copy.fact, copy.clear)) return
     if (this.isSynchronous)
       throw invalidArgument(
@@ -70,14 +88,8 @@ export class CopiedEnvelopes {
     if (copies.length === 0 || recorder === undefined) return
     try {
       const unchecked = await recorder.record(copies)
-      if (unchecked.length === 0) return
-      // An append that is packed in parts has a list for each.
-      for (const owner of new Set(copies.map((copy) => copy.owner))) {
-        const before = owner.afterStoring
-        owner.afterStoring = async () => {
-          await Promise.all([before?.(), recorder.recheck(unchecked)])
-        }
-      }
+      for (const owner of new Set(copies.map((copy) => copy.owner)))
+        recheckAfterStoring(owner, recorder, unchecked)
     } catch (error) {
       const { bytes } = this.#packer
       for (const { eventAt, owner } of copies) {

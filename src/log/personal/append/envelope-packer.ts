@@ -89,6 +89,8 @@ const typeOf = (payload: unknown): string => `a value of the type ${typeof paylo
 export class EnvelopePacker {
   /** Whether the append that is being packed cannot wait for the vault. */
   isSynchronous = false
+  /** Whether the append that is being packed has an envelope. */
+  hasAny = false
   readonly conditions: EncryptedConditions
   readonly #packer: Packer
   readonly #encryption: Encryption
@@ -143,6 +145,7 @@ export class EnvelopePacker {
   /** Begins an append, or continues one that has paused. */
   beginAppend(owner: OwningAppend, at: number): void {
     this.#owner = owner
+    this.hasAny = false
     this.conditions.beginAppend(owner, at)
   }
 
@@ -295,6 +298,7 @@ export class EnvelopePacker {
       textEnd = packer.at
       packer.text('"}')
     }
+    this.hasAny = true
     const subject = this.#subject
     const owner = this.#owner
     const records = this.#records

@@ -32,12 +32,6 @@ interface FactHistory {
 
 export type FactField = readonly [fact: string, field: string]
 
-/**
- * A new clear field, whose events after a position are still being checked as they arrive. `until` is the time at which
- * that may end, in milliseconds since 1970.
- */
-export type WatchedField = readonly [fact: string, field: string, after: number, until: number]
-
 /** The fields that all of some envelopes leave clear. They may have any other field encrypted. */
 export type ClearFields = readonly [fact: string, fields: readonly string[]]
 
@@ -69,7 +63,6 @@ interface ClearRecord {
   readonly undeclared?: readonly ClearFields[] | undefined
   /** Set once `undeclared` accounts for the events that were stored before a release recorded them. */
   readonly isSurveyed?: true | undefined
-  readonly watched?: readonly WatchedField[] | undefined
   /** This is not about personal data, but must reach every process as promptly. */
   readonly conversions?: ConversionRecord | undefined
 }
@@ -98,6 +91,8 @@ const comparable = (declared: DeclaredFact) => ({
 export class DeclarationHistory {
   /** The stored JSON, or '' if nothing was ever declared. */
   readonly text: string
+  /** Increases with each change. */
+  readonly revision: number
   /** The declarations that apply to a process which does not declare a fact itself. */
   readonly inForce: Declarations
   /** Counts how often checks were outdated. A check proves nothing if this has changed since it began. */
@@ -107,13 +102,11 @@ export class DeclarationHistory {
   readonly isLost: boolean
   readonly undeclared: ReadonlyMap<string, readonly string[]>
   readonly isSurveyed: boolean
-  readonly watched: readonly WatchedField[]
   readonly conversions: ConversionRecord
   /** Whether it has nothing about personal data. */
   readonly isEmpty: boolean
   /** What a process without a declaration of its own may store in the clear. */
   readonly clearData: ClearData | undefined
-  readonly #revision: number
   readonly #facts: ReadonlyMap<string, FactHistory>
   /** See `trackedFieldsOf()`. */
   readonly #tracked: readonly FactField[]
@@ -129,7 +122,6 @@ export class DeclarationHistory {
       isLost = false,
       undeclared = [],
       isSurveyed = false,
-      watched = [],
       conversions = NO_CONVERSIONS,
     } = (text === '' ? {} : parseJson(text)) as ClearRecord & {
       revision?: number
@@ -138,7 +130,7 @@ export class DeclarationHistory {
       facts?: [string, FactHistory][]
     }
     this.text = text
-    this.#revision = revision
+    this.revision = revision
     this.#tracked = tracked
     this.checkEpoch = checkEpoch
     this.#facts = new Map(facts)
@@ -152,7 +144,6 @@ export class DeclarationHistory {
     this.isLost = isLost
     this.undeclared = new Map(undeclared)
     this.isSurveyed = isSurveyed
-    this.watched = watched
     this.conversions = conversions
     this.isEmpty = facts.length + clear.length + undeclared.length === 0 && !isLost && !isSurveyed
     this.clearData = this.clearDataFor(this.inForce, [], undefined)
@@ -176,7 +167,7 @@ export class DeclarationHistory {
 
   /** Identifies this history in the header of an append, in seven bits. It is 0 only for an empty history. */
   get revisionCode(): number {
-    return this.#revision && 1 + (this.#revision % 127)
+    return this.revision && 1 + (this.revision % 127)
   }
 
   /** Every fact that was ever declared. */
@@ -364,12 +355,6 @@ export class DeclarationHistory {
     })
   }
 
-  withWatched(added: readonly WatchedField[], ended: readonly WatchedField[]): DeclarationHistory {
-    const removed = [...added, ...ended]
-    const kept = this.watched.filter((one) => !removed.some((it) => isDeepStrictEqual(it, one)))
-    return this.#with([], this.#tracked, this.checkEpoch, { watched: [...kept, ...added] })
-  }
-
   withConversions(conversions: ConversionRecord): DeclarationHistory {
     return this.#with([], this.#tracked, this.checkEpoch, { conversions })
   }
@@ -394,7 +379,7 @@ export class DeclarationHistory {
     checkEpoch = this.checkEpoch,
     others: Partial<OtherFacts> = {},
   ): DeclarationHistory {
-    const { clear, stored, isLost, undeclared, isSurveyed, watched, conversions } = {
+    const { clear, stored, isLost, undeclared, isSurveyed, conversions } = {
       ...(this as OtherFacts),
       ...others,
     }
@@ -411,14 +396,14 @@ export class DeclarationHistory {
       isSame &&
       isDeepStrictEqual([tracked, checkEpoch, clear, kept, isLost], before) &&
       isDeepStrictEqual(
-        [undeclared, isSurveyed, watched, conversions],
-        [this.undeclared, this.isSurveyed, this.watched, this.conversions],
+        [undeclared, isSurveyed, conversions],
+        [this.undeclared, this.isSurveyed, this.conversions],
       )
     )
       return this
     return new DeclarationHistory(
       stringifyJson({
-        revision: this.#revision + 1,
+        revision: this.revision + 1,
         facts,
         ...(tracked.length > 0 && { tracked }),
         ...(checkEpoch > 0 && { checkEpoch }),
@@ -427,7 +412,6 @@ export class DeclarationHistory {
         ...(isLost && { isLost }),
         ...(undeclared.size > 0 && { undeclared: [...undeclared] }),
         ...(isSurveyed && { isSurveyed }),
-        ...(watched.length > 0 && { watched }),
         ...(!isEmptyRecord(conversions) && { conversions }),
       }),
     )

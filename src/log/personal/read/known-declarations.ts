@@ -12,6 +12,8 @@ import { type BlindIndex, PersonalData } from './personal-data.js'
 const POLL_MS = 20
 /** How long calls wait for a check in another process. That process may have ended, and an append holds up later ones. */
 const OTHERS_CHECK_MS = 5000
+/** How long an outdated append waits for the writer's history. A restored store may never reach that revision. */
+const REVISION_MS = 1000
 
 export class KnownDeclarations {
   history = new DeclarationHistory()
@@ -27,6 +29,8 @@ export class KnownDeclarations {
    * history includes this process's own declarations.
    */
   revisionCode = 0
+  /** Whether any append has been given a `mark`. */
+  hasMarks = false
   /** Whether this store has appended envelopes of a declared fact that it has not encrypted itself. */
   hasCopiedEnvelopes = false
   /**
@@ -70,6 +74,17 @@ export class KnownDeclarations {
   get isRecorded(): boolean {
     const { history } = this
     return history.includes(this.own) && this.ownClear.every((one) => history.clear.includes(one))
+  }
+
+  /** The revision that outdates an append which is checked now. */
+  get mark(): number {
+    return this.history.revision + 1
+  }
+
+  /** Waits for a short time until the history has this revision. */
+  async whenReached(revision: number): Promise<void> {
+    const end = now() + REVISION_MS
+    while (this.history.revision < revision && now() < end) await wait(POLL_MS)
   }
 
   /** Replaces the history by the writer's copy. The listeners are called even if it is unchanged. */
