@@ -91,9 +91,9 @@ export function runtimeFiles(ending) {
       `../@tetralog/tetralog-${process.platform}-${process.arch}${ending}/tetralog.${ending}.node`,
     ),
     join(folder, 'dist/src/open/shared/writer-thread.js'),
-    join(folder, 'dist/src/open/shared/blocking-thread.js'),
+    join(folder, 'dist/src/remote/shared/blocking-thread.js'),
     join(folder, 'dist/src/server/thread.js'),
-    join(folder, 'dist/src/open/bucket/thread.js'),
+    join(folder, 'dist/src/bucket/store/thread.js'),
     join(folder, 'dist/chunks'),
     join(folder, 'console'),
   ]

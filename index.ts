@@ -6,16 +6,16 @@
  * @packageDocumentation
  */
 
-export { type ErrorCode, type ErrorDetails, TetralogError } from './src/base/errors.js'
-export { PermanentError, RetryLater } from './src/base/handler-errors.js'
-export { generateKey } from './src/base/secrets.js'
-export { generateSigner } from './src/base/signer.js'
-export { copyState } from './src/features/folds/state-views.js'
-export { clock } from './src/log/codec/clock.js'
-export { uuidFrom, uuidV7 } from './src/log/codec/uuid.js'
-export { verifyLinks } from './src/log/read/links.js'
-export { manualTime } from './src/native/manual-time.js'
+export { PermanentError, RetryLater } from './src/consumers/handler-errors.js'
+export { clock } from './src/core/codec/clock.js'
+export { uuidFrom, uuidV7 } from './src/core/codec/uuid.js'
+export { type ErrorCode, type ErrorDetails, TetralogError } from './src/core/errors/errors.js'
+export { generateKey } from './src/core/validate/secrets.js'
+export { copyState } from './src/folds/projections/state-views.js'
+export { verifyLinks } from './src/integrity/links.js'
+export { generateSigner } from './src/integrity/signer.js'
 export { Store } from './src/store.js'
+export { manualTime } from './src/testing/time/manual-time.js'
 export type {
   AcceptedVault,
   AcceptVaultOptions,

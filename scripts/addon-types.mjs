@@ -1,5 +1,5 @@
 // @ts-check
-// Generates src/native/addon.ts, the TypeScript declarations of the addon, from the `#[napi]` items in crates/node.
+// Generates src/core/addon/addon.ts, the TypeScript declarations of the addon, from the `#[napi]` items in crates/node.
 // With `--check` it changes nothing, and fails if the file is out of date.
 //
 // napi-derive writes one definition for each item while Cargo checks the crate. This script joins the definitions, and
@@ -20,7 +20,7 @@ import { parseArgs } from 'node:util'
 import { fail, root, run } from './run.mjs'
 
 const CRATE = 'tetralog-node'
-const TARGET = 'src/native/addon.ts'
+const TARGET = 'src/core/addon/addon.ts'
 
 /** @typedef {{ kind: string, name: string, js_doc: string, def: string }} Definition */
 /** @typedef {{ doc: string, code: string }} Member */

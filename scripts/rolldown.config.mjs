@@ -10,8 +10,8 @@ import { recordBundles } from './shipped.mjs'
 /** The command and the worker threads. They share chunks, so that the package has their code once. */
 const PROGRAMS = [
   'src/cli/main',
-  'src/open/bucket/thread',
-  'src/open/shared/blocking-thread',
+  'src/bucket/store/thread',
+  'src/remote/shared/blocking-thread',
   'src/open/shared/writer-thread',
   'src/server/thread',
 ]
@@ -19,8 +19,8 @@ const PROGRAMS = [
 /** The public entries for Node.js beside the main one. They share chunks too. */
 const EXTENSIONS = [
   'src/emmett/index',
-  'src/journals/nats',
-  'src/journals/postgres',
+  'src/cluster/journals/nats',
+  'src/cluster/journals/postgres',
   'src/sql/index',
   'src/testing/index',
 ]

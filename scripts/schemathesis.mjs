@@ -9,7 +9,7 @@ import { join } from 'node:path'
 const built = (/** @type {string} */ path) =>
   import(new URL(`../dist/${path}`, import.meta.url).href)
 const { Store } = await built('src/store.js')
-const { serveOptions } = await built('src/open/serve-options.js')
+const { serveOptions } = await built('src/server/program/options.js')
 const { listen } = await built('src/server/listen.js')
 
 const folder = mkdtempSync(join(tmpdir(), 'tetralog-schemathesis-'))

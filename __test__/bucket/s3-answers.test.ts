@@ -9,10 +9,10 @@ import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { inspect } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
+import { certificateFor } from '../cluster/journals/certificate.js'
 import { run } from '../helpers/child.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { temporaryFolder } from '../helpers/stores.js'
-import { certificateFor } from '../journals/certificate.js'
 import { bucketAt, everyCall, failsAs, patterned } from './buckets.js'
 
 const KEYS = { accessKeyId: 'id', secretAccessKey: 'hidden/secret', sessionToken: 'hidden+token=' }

@@ -12,9 +12,9 @@ import {
   uuidFrom,
 } from '../../index.js'
 import { type Client, connect } from '../../src/client/index.js'
-import { ExpiredSpace } from '../../src/features/deletion/expired-space.js'
+import { ExpiredSpace } from '../../src/deletion/retention/expired-space.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
-import { randomOf } from '../rpc/random.mjs'
+import { randomOf } from '../remote/random.mjs'
 import { served } from '../server/servers.js'
 import { fileWith, grant, SECRET, signed } from '../server/signing.js'
 

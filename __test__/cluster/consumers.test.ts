@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
-import { fromSystem } from '../../src/base/errors.js'
+import { fromSystem } from '../../src/core/errors/errors.js'
 import { embeddedContextOf, eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'

@@ -5,20 +5,20 @@ import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
-import { setInterval } from '../../src/base/platform.js'
-import { DISCOVER_MS } from '../../src/rpc/discovery.js'
-import { type Endpoint, Endpoints } from '../../src/rpc/endpoints.js'
+import { setInterval } from '../../src/core/loop/platform.js'
+import { DISCOVER_MS } from '../../src/remote/rpc/discovery.js'
+import { type Endpoint, Endpoints } from '../../src/remote/rpc/endpoints.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { certificate, eventually, served, TOKENS, tokensFile } from '../server/servers.js'
 import { limitedAccess } from '../server/signing.js'
 import { MemoryJournal } from './memory-journal.js'
 import { EVENT, servedNode, twoNodes } from './nodes.js'
 
-vi.mock('../../src/base/platform.js', async (original) => {
-  const platform = await original<typeof import('../../src/base/platform.js')>()
+vi.mock('../../src/core/loop/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/core/loop/platform.js')>()
   return { ...platform, setInterval: vi.fn(platform.setInterval) }
 })
 

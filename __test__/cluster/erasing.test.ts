@@ -1,8 +1,8 @@
 // An erasure says until when a journal has the person.
 import { expect, test } from 'vitest'
 import type { Store } from '../../index.js'
-import { compactFiles } from '../../src/features/deletion/compact-files.js'
-import { overdueCopies } from '../../src/features/encryption/awaited-copies.js'
+import { compactFiles } from '../../src/deletion/compaction/compact-files.js'
+import { overdueCopies } from '../../src/personal/erasure/awaited-copies.js'
 import { erasure, keys, memoryVault, registered } from '../helpers/encryption.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { MemoryJournal } from './memory-journal.js'

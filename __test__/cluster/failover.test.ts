@@ -2,7 +2,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { eventually, TOKENS } from '../server/servers.js'
 import { MemoryJournal } from './memory-journal.js'
 import { clusterOf, EVENT, expectEqual, linkedNode, nodeOf, servedNode, twoNodes } from './nodes.js'

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import { expect, onTestFinished, vi } from 'vitest'
 import { type Personal, Store, type StoreOptions } from '../../index.js'
-import { postgresJournal } from '../../src/journals/postgres.js'
+import { postgresJournal } from '../../src/cluster/journals/postgres.js'
 import { atEnd, stores } from '../helpers/cleanup.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
@@ -53,7 +53,7 @@ export class Home {
     const settings = JSON.stringify({ connectionString: url, name: 'shop', keepMs })
     const program = `
       import { Store } from '${distOf('index.js')}'
-      import { postgresJournal } from '${distOf('src/journals/postgres.js')}'
+      import { postgresJournal } from '${distOf('src/cluster/journals/postgres.js')}'
       const store = await Store.open({ journal: postgresJournal(${settings}) })
       ${code}`
     const child = spawn(process.execPath, ['--input-type=module', '-e', program])

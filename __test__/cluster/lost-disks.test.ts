@@ -5,9 +5,9 @@ import { rmSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Journal, Store } from '../../index.js'
-import { homeOf } from '../../src/base/journal-home.js'
-import { natsJournal } from '../../src/journals/nats.js'
-import { postgresJournal } from '../../src/journals/postgres.js'
+import { homeOf } from '../../src/cluster/interface/journal-home.js'
+import { natsJournal } from '../../src/cluster/journals/nats.js'
+import { postgresJournal } from '../../src/cluster/journals/postgres.js'
 import {
   freePort,
   hasNats,

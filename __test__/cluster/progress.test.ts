@@ -10,8 +10,8 @@ allowWarnings(...OUTAGE_WARNINGS)
 
 /** While `time` is set, it is the package's monotonic clock. */
 const clock = vi.hoisted(() => ({ time: undefined as number | undefined }))
-vi.mock('../../src/base/platform.js', async (original) => {
-  const platform = await original<typeof import('../../src/base/platform.js')>()
+vi.mock('../../src/core/loop/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/core/loop/platform.js')>()
   return { ...platform, now: () => clock.time ?? platform.now() }
 })
 

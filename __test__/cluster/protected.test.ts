@@ -1,9 +1,9 @@
 // Nodes of a protected store, whose journal items have MACs.
 import { expect, test } from 'vitest'
 import { generateKey, Store } from '../../index.js'
-import { keyRing } from '../../src/base/secrets.js'
 import { type ItemKeys, itemKeysOf } from '../../src/cluster/item-macs.js'
 import { decodeItem, encodeItem, type Item } from '../../src/cluster/items.js'
+import { keyRing } from '../../src/core/validate/secrets.js'
 import { leaveCluster } from '../../src/open/node.js'
 import { verifyEvent, verifyHead } from '../../src/proof/index.js'
 import { keys, SIGNING, verifier } from '../helpers/keys.js'

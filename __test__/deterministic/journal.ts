@@ -1,8 +1,8 @@
 // A journal whose requests and replies are steps.
 import { createHash } from 'node:crypto'
 import type { Journal } from '../../index.js'
-import { type HomeCall, homeOver, JOURNAL_HOME } from '../../src/base/journal-home.js'
-import { JOURNAL_TRANSACTIONS } from '../../src/base/journal-transactions.js'
+import { type HomeCall, homeOver, JOURNAL_HOME } from '../../src/cluster/interface/journal-home.js'
+import { JOURNAL_TRANSACTIONS } from '../../src/cluster/interface/journal-transactions.js'
 import { MemoryHome } from '../helpers/memory-home.js'
 import { chance } from './random.js'
 import { SimulatedRows } from './rows.js'

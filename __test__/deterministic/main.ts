@@ -1,6 +1,6 @@
 // Runs seeds in this process, and reports each to its parent. scripts/simulation/runs.mjs bundles and starts it.
 
-import { SIZES } from '../../src/base/sizes.js'
+import { SIZES } from '../../src/core/sizes.js'
 import { MODES, type Mode } from './machines.js'
 import { chance, pick } from './random.js'
 import { hooks, remark, sim, simulate } from './scheduler.js'

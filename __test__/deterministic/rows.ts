@@ -1,9 +1,10 @@
 // A program's table in the journal's database, and the transactions that commit its rows together with an entry.
-import { CodedError } from '../../src/base/errors.js'
+
 import type {
   JournalTransaction,
   JournalTransactions,
-} from '../../src/base/journal-transactions.js'
+} from '../../src/cluster/interface/journal-transactions.js'
+import { CodedError } from '../../src/core/errors/errors.js'
 import { chance, pick, spread } from './random.js'
 import { fail, Lane, note, type Process, schedule, sim, sleep } from './scheduler.js'
 import { delayOf } from './seams/network.js'

@@ -1,6 +1,6 @@
 // Runs a workload's program on all machines, disturbs them, and judges the errors of its calls.
 import type { Personal, Store } from '../../index.js'
-import { TIMEOUTS } from '../../src/base/timeouts.js'
+import { TIMEOUTS } from '../../src/core/loop/timeouts.js'
 import { type Deployment, deploymentOf, type Machine, type Mode, machinesOf } from './machines.js'
 import { chance, pick, spread } from './random.js'
 import { fail, hurry, inside, note, Process, remark, schedule, sim, sleep } from './scheduler.js'

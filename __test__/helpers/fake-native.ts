@@ -1,5 +1,5 @@
 // A native store for tests. It records its calls, and answers when the test tells it to.
-import type { EngineRead, NativeSource, NativeStore } from '../../src/native/binding.js'
+import type { EngineRead, NativeSource, NativeStore } from '../../src/core/addon/binding.js'
 
 export class FakeRead implements EngineRead {
   readonly waiting: {

@@ -1,6 +1,6 @@
 // The base of a journal in memory, with the rules of the PostgreSQL journal. Both simulations use it.
 import { createHash } from 'node:crypto'
-import type { ListNeeds } from '../../src/base/journal-home.js'
+import type { ListNeeds } from '../../src/cluster/interface/journal-home.js'
 
 interface Entries {
   at(n: number): Uint8Array | undefined

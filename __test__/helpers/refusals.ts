@@ -1,6 +1,6 @@
 // Checks that every refusal has the fields of a TetralogError.
 import { expect } from 'vitest'
-import { type ErrorCode, type ErrorDetails, TetralogError } from '../../src/base/errors.js'
+import { type ErrorCode, type ErrorDetails, TetralogError } from '../../src/core/errors/errors.js'
 
 function thrownBy(call: () => unknown): unknown {
   try {

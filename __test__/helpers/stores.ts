@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
 import type { EmbeddedContext } from '../../src/open/context.js'
-import { serveOptions } from '../../src/open/serve-options.js'
+import { serveOptions } from '../../src/server/program/options.js'
 import { contextOf } from '../../src/store.js'
 import { folders, stores } from './cleanup.js'
 

@@ -1,5 +1,5 @@
 import { onTestFinished } from 'vitest'
-import { TIMEOUTS } from '../../src/base/timeouts.js'
+import { TIMEOUTS } from '../../src/core/loop/timeouts.js'
 
 /** Changes some of the package's timeouts until the running test ends. Other threads and processes keep theirs. */
 export function shrinkTimeouts(changed: Partial<typeof TIMEOUTS>): void {

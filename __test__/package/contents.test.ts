@@ -46,7 +46,7 @@ function reachedFrom(starts: string[]) {
 }
 
 test('the code is what the entries, the command and the threads load, and needs only the optional peers', () => {
-  const threads = readFileSync(`${root}src/open/threads.ts`, 'utf8').match(/dist\/[\w/-]+\.js/g)
+  const threads = readFileSync(`${root}src/threads/starting.ts`, 'utf8').match(/dist\/[\w/-]+\.js/g)
   const { files, packages } = reachedFrom([
     ...entries.map((entry) => entry.default),
     manifest.bin.tetralog,

@@ -8,7 +8,7 @@ const KILL = "process.kill(process.pid, 'SIGKILL')"
 const OPEN = 'const store = await Store.open(folder)'
 /** Its timers never fire. Periodic saves and the timeout of the search make the number of deaths depend on the machine's speed. */
 const OPEN_WITHOUT_TIMERS = `
-    import { systemTime } from './dist/src/base/loop/time.js'
+    import { systemTime } from './dist/src/core/loop/time.js'
     import { Store as Unbundled } from './dist/src/store.js'
     const { after } = systemTime
     systemTime.after = (ms, callback) => after(ms > 0 ? Infinity : 0, callback)

@@ -13,7 +13,7 @@ const JOBS = 20
 const PROGRAM = `
 const [, folder, round] = process.argv
 const store = await Store.open(folder)
-const { randomOf } = await import('${new URL('../rpc/random.mjs', import.meta.url)}')
+const { randomOf } = await import('${new URL('../remote/random.mjs', import.meta.url)}')
 const random = randomOf(${SEED} * 1000 + Number(round))
 const kill = () => process.kill(process.pid, 'SIGKILL')
 await store.append(Array.from({ length: ${JOBS} }, (_, n) => ({ entity: 'job:' + n % 7, fact: 'asked' })))

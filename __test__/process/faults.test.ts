@@ -241,7 +241,7 @@ test('a directory on a network file system is refused, unless it is asked for', 
   expect(ended).toMatchObject({ code: 0, stdout: `${refused}${refused}0\n` })
 })
 
-test('a panic in a native call is an error of that call, with the code that src/base/errors.ts expects', async () => {
+test('a panic in a native call is an error of that call, with the code that src/core/errors/errors.ts expects', async () => {
   const ended = await run(
     `import { createRequire } from 'node:module'
     const faults = createRequire(import.meta.url)(process.env.TETRALOG_ADDON)

@@ -9,7 +9,7 @@ import { matchesJson } from '../helpers/json-match.js'
 import { keys } from '../helpers/keys.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
-import { randomOf } from '../rpc/random.mjs'
+import { randomOf } from '../remote/random.mjs'
 
 const VALUES = [0, 1, 2, 3, 1.5, '1', 'a', 'b"', '', true, false, null]
 const PATHS = ['payload.a', 'payload.items.b', 'metadata.a', 'id']

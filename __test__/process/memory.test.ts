@@ -143,7 +143,7 @@ test.runIf(process.platform === 'linux')(
 
 /** The stack of an error refers to the receivers of its calls, so an error that stays in memory keeps these too. */
 const ERRORS = `
-  import { aborted } from './dist/src/base/loop/abort.js'
+  import { aborted } from './dist/src/core/loop/abort.js'
   async function failures() {
     const store = await Store.open(process.argv.at(-1))
     const controller = new AbortController()
@@ -163,7 +163,7 @@ const ERRORS = `
 
 test('the error of a failing task does not keep the objects that threw it', async () => {
   const program = `
-    import { Task } from './dist/src/base/loop/task.js'
+    import { Task } from './dist/src/core/loop/task.js'
     class State { fail(cause) { return new Error('It fails.', { cause }) } }
     const task = new Task({ backoff: [1, 1] })
     function fail() {

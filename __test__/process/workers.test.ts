@@ -175,7 +175,7 @@ describe('a store that nobody closes', () => {
     tags: 'slow',
   }, async () => {
     const ended = await run(
-      `import { manualTime } from './dist/src/native/manual-time.js'
+      `import { manualTime } from './dist/src/testing/time/manual-time.js'
       import { contextOf, Store as Unjoined } from './dist/src/store.js'
       const time = manualTime()
       const used = []

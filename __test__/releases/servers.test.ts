@@ -6,8 +6,8 @@ import sqlite from 'node-sqlite3-wasm'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Journal, Store } from '../../index.js'
-import { natsJournal } from '../../src/journals/nats.js'
-import { postgresJournal } from '../../src/journals/postgres.js'
+import { natsJournal } from '../../src/cluster/journals/nats.js'
+import { postgresJournal } from '../../src/cluster/journals/postgres.js'
 import { projectInto } from '../../src/sql/index.js'
 import {
   hasNats,

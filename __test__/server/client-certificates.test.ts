@@ -16,7 +16,7 @@ import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { clientOf, statusOf } from './grpc-clients.js'
 import { journalOnFiles } from './journal-on-files.js'
 import {

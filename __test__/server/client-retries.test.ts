@@ -5,7 +5,7 @@ import { type StoreOptions, uuidFrom } from '../../index.js'
 import { keys, memoryVault } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { bearer } from './servers.js'
 import { inSeconds, limitedAccess, signed } from './signing.js'
 

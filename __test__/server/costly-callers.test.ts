@@ -5,15 +5,15 @@ import { connect, constants } from 'node:http2'
 import { text } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { AcceptGate } from '../../src/base/loop/accept-gate.js'
-import { parseJson, setTimeout } from '../../src/base/platform.js'
+import { parseJson, setTimeout } from '../../src/core/loop/platform.js'
+import { AcceptGate } from '../../src/server/core/accept-gate.js'
 import { eventsOf } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import * as grpc from './grpc-clients.js'
 import { bearer, eventually, PLACED, served, TOKENS, tokensFile } from './servers.js'
 
-vi.mock('../../src/base/platform.js', async (original) => {
-  const platform = await original<typeof import('../../src/base/platform.js')>()
+vi.mock('../../src/core/loop/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/core/loop/platform.js')>()
   return {
     ...platform,
     parseJson: vi.fn(platform.parseJson),

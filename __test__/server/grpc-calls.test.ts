@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import * as fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
-import { fromNativeText } from '../../src/base/errors.js'
+import { fromNativeText } from '../../src/core/errors/errors.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
 import { healthOf } from '../../src/server/grpc/health.js'
 import { anyCharacter } from '../helpers/characters.js'

@@ -3,8 +3,10 @@
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
-import { updateRetryHeaders } from '../../src/log/append/packed.js'
-import { APPEND_CALL } from '../../src/log/calls.js'
+import { deriveIds } from '../../src/core/addon/binding.js'
+import { APPEND, RETRY_HEADER } from '../../src/core/addon/layouts.js'
+import { updateRetryHeaders } from '../../src/core/append/packed.js'
+import { APPEND_CALL } from '../../src/core/calls/calls.js'
 import {
   allSpec,
   deletionsSpec,
@@ -12,13 +14,11 @@ import {
   namesSpec,
   querySpec,
   streamSpec,
-} from '../../src/log/read/spec.js'
-import { keyOfEntity } from '../../src/log/state/saved-states.js'
-import { deriveIds } from '../../src/native/binding.js'
-import { APPEND, RETRY_HEADER } from '../../src/native/layouts.js'
+} from '../../src/core/read/spec.js'
+import { keyOfEntity } from '../../src/folds/snapshots/saved-states.js'
 import { WRITER_CALLS } from '../../src/open/handlers.js'
-import { KIND } from '../../src/rpc/messages.js'
-import { READING_CALLS } from '../../src/rpc/reading-calls.js'
+import { KIND } from '../../src/remote/rpc/messages.js'
+import { READING_CALLS } from '../../src/remote/rpc/reading-calls.js'
 import { RestrictedStores } from '../../src/server/core/restricted-store.js'
 import { Restriction } from '../../src/server/core/restriction.js'
 import { EVENTFOLD } from '../../src/server/eventfold/methods.js'
@@ -32,8 +32,8 @@ import { overwrite } from '../helpers/damage.js'
 import { SIGNING } from '../helpers/keys.js'
 import { rejected } from '../helpers/refusals.js'
 import { memoryStore, openStore, positions, temporaryFolder } from '../helpers/stores.js'
-import { connected } from '../rpc/processes.js'
-import { rawClient } from '../rpc/raw-client.js'
+import { connected } from '../remote/processes.js'
+import { rawClient } from '../remote/raw-client.js'
 import { ALL, appending, clientOf, proposed, statusOf } from './grpc-clients.js'
 import { bearer, eventually, FOLLOW, objectsIn, positionsIn, served } from './servers.js'
 import { fileWith, SECRET, signed } from './signing.js'

@@ -13,10 +13,10 @@ import {
   usesCommitThreads,
 } from '../helpers/lone-callers.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { connected, MAIN } from '../rpc/processes.js'
+import { addressOf } from '../kurrent/bare.js'
+import { clientAt, events } from '../kurrent/official.js'
+import { connected, MAIN } from '../remote/processes.js'
 import { appending, clientOf, proposed } from './grpc-clients.js'
-import { addressOf } from './kurrent/bare.js'
-import { clientAt, events } from './kurrent/official.js'
 import { bearer, openUnlessGuarded, PLACED, replaceFile, TOKENS, tokensFile } from './servers.js'
 import { fileWith, grant, SECRET, signed } from './signing.js'
 

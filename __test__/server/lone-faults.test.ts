@@ -9,7 +9,7 @@ import { addonWithFaults, EIO, ENOSPC, PANIC } from '../helpers/rehearsal.js'
 import { eventsOf, openStore } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { collected, eventually, FOLLOW } from './servers.js'
 
 vi.setConfig({ testTimeout: 120_000 })

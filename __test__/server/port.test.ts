@@ -5,13 +5,13 @@ import { get } from 'node:https'
 import { networkInterfaces } from 'node:os'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
-import { dateNow } from '../../src/base/platform.js'
+import { dateNow } from '../../src/core/loop/platform.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
 import { certificate, eventually, PLACED, replaceFile, served } from './servers.js'
 
-vi.mock('../../src/base/platform.js', async (original) => {
-  const platform = await original<typeof import('../../src/base/platform.js')>()
+vi.mock('../../src/core/loop/platform.js', async (original) => {
+  const platform = await original<typeof import('../../src/core/loop/platform.js')>()
   return { ...platform, dateNow: vi.fn(platform.dateNow) }
 })
 

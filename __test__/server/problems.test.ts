@@ -12,7 +12,7 @@ import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { bearer, PLACED, served } from './servers.js'
 import { limitedAccess } from './signing.js'
 

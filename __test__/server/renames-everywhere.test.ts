@@ -10,14 +10,14 @@ import {
   verifyLinks,
 } from '../../index.js'
 import { connect as connectHttp } from '../../src/client/index.js'
+import { recordOf } from '../../src/kurrent/events.js'
 import { writeEvent } from '../../src/server/eventfold/events.js'
 import { ProtoWriter } from '../../src/server/grpc/protobuf.js'
 import { Followers } from '../../src/server/http/followers.js'
-import { recordOf } from '../../src/server/kurrent/events.js'
 import { tetralog } from '../helpers/command.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { openStore, positions, temporaryFolder } from '../helpers/stores.js'
-import { MODES } from '../rpc/modes.js'
+import { MODES } from '../remote/modes.js'
 import { fileWith, SECRET, signed } from './signing.js'
 
 vi.setConfig({ testTimeout: 60_000 })

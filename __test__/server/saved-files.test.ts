@@ -9,7 +9,7 @@ import { tetralog } from '../helpers/command.js'
 import { hasOpenssl } from '../helpers/openssl.js'
 import { refused } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { bearer, certificate, PLACED, served, TOKENS } from './servers.js'
 import { PROVIDER, providerKey, SECRET, signed } from './signing.js'
 

@@ -4,7 +4,7 @@ import { tetralog } from '../helpers/command.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { warningsOf } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
+import { connected } from '../remote/processes.js'
 import { bearer, eventually, PLACED, replaceFile, type Served, served, TOKENS } from './servers.js'
 import { fileWith, inSeconds, PROVIDER, providerKey, SECRET, signed } from './signing.js'
 

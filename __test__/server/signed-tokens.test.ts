@@ -5,8 +5,8 @@ import { startCommand, tetralog } from '../helpers/command.js'
 import { rejected } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings, warningsOf } from '../helpers/warnings.js'
-import { connected } from '../rpc/processes.js'
-import { rawClient } from '../rpc/raw-client.js'
+import { connected } from '../remote/processes.js'
+import { rawClient } from '../remote/raw-client.js'
 import { appending, clientOf, proposed, statusOf } from './grpc-clients.js'
 import {
   bearer,
@@ -34,7 +34,7 @@ vi.setConfig({ testTimeout: 90_000 })
 
 /** The clock of the server, which tests move forward. */
 const clock = vi.hoisted(() => ({ frozenAt: undefined as number | undefined }))
-vi.mock('../../src/base/platform.js', async (original) => ({
+vi.mock('../../src/core/loop/platform.js', async (original) => ({
   ...(await original<object>()),
   dateNow: () => clock.frozenAt ?? Date.now(),
 }))

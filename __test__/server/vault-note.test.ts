@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { Store } from '../../index.js'
-import { newestEnvelopeBound } from '../../src/features/encryption/envelope-bound.js'
+import { newestEnvelopeBound } from '../../src/personal/declaring/envelope-bound.js'
 import { contextOf } from '../../src/store.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'

@@ -1,7 +1,7 @@
 // Runs lanes, and reads their histories. Each operation is recorded before its call and after it, so a lane outlives the
 // process that runs it: the next one replays the record, and repeats the operation that was under way.
 import { join } from 'node:path'
-import { randomOf } from '../rpc/random.mjs'
+import { randomOf } from '../remote/random.mjs'
 import { PLAINTEXT } from './domain.mjs'
 import { EMPTY } from './model.mjs'
 import { readNotes, writeNote } from './notes.mjs'

@@ -13,7 +13,7 @@ import { hasPostgres, startPostgres } from '../helpers/journal-servers.js'
 import { SCALE, SEED } from '../helpers/seeded.js'
 import { memoryStore, positions, temporaryFolder } from '../helpers/stores.js'
 import { hasTools, toolModule } from '../helpers/tools.js'
-import { randomOf } from '../rpc/random.mjs'
+import { randomOf } from '../remote/random.mjs'
 import { collected, served } from '../server/servers.js'
 
 const MEMBER = fileURLToPath(new URL('member.mjs', import.meta.url))

@@ -9,7 +9,7 @@ import type {
   TransactionClient,
   TransactionFunction,
 } from '../../index.js'
-import { postgresJournal } from '../../src/journals/postgres.js'
+import { postgresJournal } from '../../src/cluster/journals/postgres.js'
 
 type OrderEvent = { fact: 'placed'; payload: { total: number } } | { fact: 'paid' }
 

@@ -9,15 +9,15 @@
  * @property {readonly (readonly [file: string, from: string, to: string])[]} edits Files are below src/.
  */
 
-const COMPACTION = 'features/consumers/compaction.ts'
-const HOLDS = 'features/deletion/holds.ts'
-const OWNERS = 'features/consumers/ownership/owners.ts'
-const OWNERSHIP = 'features/consumers/ownership/ownership.ts'
-const REGISTRY = 'features/folds/projection-registry.ts'
-const DECISION_APPEND = 'features/folds/commands/decision-append.ts'
-const REPLAYS = 'features/external-projections/replays.ts'
-const STATE = 'features/consumers/state/state.ts'
-const SUBMISSIONS = 'log/append/submissions.ts'
+const COMPACTION = 'consumers/compaction.ts'
+const HOLDS = 'deletion/retention/holds.ts'
+const OWNERS = 'consumers/ownership/owners.ts'
+const OWNERSHIP = 'consumers/ownership/ownership.ts'
+const REGISTRY = 'folds/projections/registry.ts'
+const DECISION_APPEND = 'folds/commands/decision-append.ts'
+const REPLAYS = 'sql/projection/replays.ts'
+const STATE = 'consumers/state/state.ts'
+const SUBMISSIONS = 'remote/submissions.ts'
 
 /** @type {readonly Race[]} */
 export const races = [
@@ -27,7 +27,7 @@ export const races = [
     mode: 'embedded',
     edits: [
       [
-        'features/consumers/run/regrouping.ts',
+        'consumers/run/regrouping.ts',
         'position === record.position ? record : pendingAt(position)]',
         'position === record.position ? record : pendingAt(position)]; break',
       ],
@@ -39,7 +39,7 @@ export const races = [
     mode: 'embedded',
     edits: [
       [
-        'features/consumers/handler/failures.ts',
+        'consumers/handler/failures.ts',
         'return passing && waitFor(passing, event.position)',
         'return undefined',
       ],
@@ -56,20 +56,22 @@ export const races = [
     workload: 'operator',
     mode: 'embedded',
     edits: [
-      ['open/bucket/refusal.ts', 'record === undefined || skipsBucket', '!record || !bucket'],
+      ['bucket/store/refusal.ts', 'record === undefined || skipsBucket', '!record || !bucket'],
     ],
   },
   {
     name: 'store-leaves-its-prefix-unasked',
     workload: 'operator',
     mode: 'embedded',
-    edits: [['open/bucket/refusal.ts', 'url === bucket.movedFrom', 'true']],
+    edits: [['bucket/store/refusal.ts', 'url === bucket.movedFrom', 'true']],
   },
   {
     name: 'compaction-ends-the-restore-points',
     workload: 'operator',
     mode: 'embedded',
-    edits: [['features/deletion/compact.ts', "'ifRemoved' : 'never'", "'ifRemoved' : 'ifRemoved'"]],
+    edits: [
+      ['deletion/compaction/compact.ts', "'ifRemoved' : 'never'", "'ifRemoved' : 'ifRemoved'"],
+    ],
   },
   {
     name: 'recorded-durability-is-dropped',
@@ -89,7 +91,7 @@ export const races = [
     mode: 'connected',
     edits: [
       [
-        'features/encryption/encrypted-ranges.ts',
+        'personal/declaring/encrypted-ranges.ts',
         'after !== undefined && isStrict',
         'after !== undefined',
       ],
@@ -156,7 +158,7 @@ export const races = [
     name: 'projection-keeps-deleted-events',
     workload: 'commands',
     mode: 'embedded',
-    edits: [['features/folds/projection.ts', 'if (!isOver()) this.#startRebuild()', '']],
+    edits: [['folds/projections/projection.ts', 'if (!isOver()) this.#startRebuild()', '']],
   },
   {
     name: 'starting-owner-keeps-a-message',
@@ -189,7 +191,7 @@ export const races = [
     name: 'recount-evicts-keys',
     workload: 'dead-letters',
     mode: 'embedded',
-    edits: [['features/consumers/state/waiting-keys.ts', 'this.evict(kept)', 'this.evict()']],
+    edits: [['consumers/state/waiting-keys.ts', 'this.evict(kept)', 'this.evict()']],
   },
   {
     name: 'save-brings-back-a-finished-key',
@@ -213,27 +215,19 @@ export const races = [
     name: 'projection-misses-undeleted-events',
     workload: 'commands',
     mode: 'embedded',
-    edits: [['features/folds/projection-state.ts', 'origin, undefined, true', 'origin, undefined']],
+    edits: [['folds/projections/state.ts', 'origin, undefined, true', 'origin, undefined']],
   },
   {
     name: 'fold-trusts-the-state-of-other-code',
     workload: 'commands',
     mode: 'embedded',
-    edits: [
-      [
-        'features/folds/trust.ts',
-        'if (!hasAll) return USELESS',
-        'return hasAll ? TRUSTED : USELESS',
-      ],
-    ],
+    edits: [['folds/trust.ts', 'if (!hasAll) return USELESS', 'return hasAll ? TRUSTED : USELESS']],
   },
   {
     name: 'rule-relies-on-a-fold-without-a-revision',
     workload: 'commands',
     mode: 'embedded',
-    edits: [
-      ['features/folds/provisional-snapshots.ts', 'if (head === undefined) continue', 'continue'],
-    ],
+    edits: [['folds/provisional-snapshots.ts', 'if (head === undefined) continue', 'continue']],
   },
   {
     name: 'command-decides-on-deleted-events',
@@ -293,13 +287,13 @@ export const races = [
     name: 'program-starts-without-schemas',
     workload: 'schemas',
     mode: 'embedded',
-    edits: [['features/schemas/opening.ts', 'if (facts.length > 0) throw unvalidated(facts)', '']],
+    edits: [['schemas/opening.ts', 'if (facts.length > 0) throw unvalidated(facts)', '']],
   },
   {
     name: 'restart-checks-the-oldest-events',
     workload: 'schemas',
     mode: 'embedded',
-    edits: [['features/schemas/opening.ts', 'if (!isChecked) await', 'await']],
+    edits: [['schemas/opening.ts', 'if (!isChecked) await', 'await']],
   },
   {
     name: 'fold-gets-an-incomplete-event',
@@ -307,7 +301,7 @@ export const races = [
     mode: 'embedded',
     edits: [
       [
-        'log/read/required-fields.ts',
+        'schemas/payloads/required-fields.ts',
         'keys === undefined || event.redacted',
         'true || event.redacted',
       ],
@@ -329,13 +323,13 @@ export const races = [
     name: 'read-skips-the-journal',
     workload: 'reads',
     mode: 'nodes',
-    edits: [['log/read/current.ts', "session.catchUp?.('read')", 'Promise.resolve()']],
+    edits: [['core/read/current.ts', "session.catchUp?.('read')", 'Promise.resolve()']],
   },
   {
     name: 'problem-stays-in-its-process',
     workload: 'problems',
     mode: 'connected',
-    edits: [['rpc/conditions.ts', 'rpc.sendConditions(list)', 'list']],
+    edits: [['remote/rpc/conditions.ts', 'rpc.sendConditions(list)', 'list']],
   },
   {
     name: 'problem-stays-on-its-node',
@@ -359,7 +353,7 @@ export const races = [
     name: 'hung-handler-is-not-listed',
     workload: 'problems',
     mode: 'embedded',
-    edits: [['features/consumers/handler/running-handlers.ts', 'this.#tick++', '']],
+    edits: [['consumers/handler/running-handlers.ts', 'this.#tick++', '']],
   },
   {
     name: 'journal-is-pruned-past-the-base',

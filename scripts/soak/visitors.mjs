@@ -5,8 +5,8 @@ import { WebSocket } from 'ws'
 import { between, count, fault, importBuilt, loadEnded, pause } from './run.mjs'
 
 const { Store } = await importBuilt('index.js')
-const { PROTOCOL } = await importBuilt('src/native/layouts.js')
-const { encode, KIND } = await importBuilt('src/rpc/messages.js')
+const { PROTOCOL } = await importBuilt('src/core/addon/layouts.js')
+const { encode, KIND } = await importBuilt('src/remote/rpc/messages.js')
 
 const VISIT_EVERY_MS = 2000
 /** The longest stay, which is longer than the server's timeout. */

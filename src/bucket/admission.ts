@@ -11,8 +11,8 @@
 // A directory that fails the first test has nothing to lose if it is exactly as it was when another one continued its
 // history. It is then outdated rather than diverged, and open/bucket/update.ts replaces its files.
 import { basename } from 'node:path'
-import { bucketError } from '../base/errors.js'
-import { dateNow } from '../base/platform.js'
+import { bucketError } from '../core/errors/errors.js'
+import { dateNow } from '../core/loop/platform.js'
 import type { BucketReason } from '../types/index.js'
 import { timeAt } from './clock.js'
 import { unlistedColdSegment } from './files.js'

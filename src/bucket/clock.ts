@@ -2,7 +2,7 @@
 // machine's clock jumps, the time before or after may be the wrong one, so each point records the jumps that were
 // noticed. See docs/internals/bucket.md.
 
-import { dateNow, now } from '../base/platform.js'
+import { dateNow, now } from '../core/loop/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { MAX_PEAKS, type Point } from './format.js'
 import type { SetProblem } from './problems.js'

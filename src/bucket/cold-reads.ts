@@ -1,7 +1,8 @@
 // Serves the engine's requests for byte ranges of cold segments.
-import { messageOf } from '../base/describe.js'
-import { bucketError, bucketReason } from '../base/errors.js'
-import { answerRequest, failRequest, serveObjects } from '../native/binding.js'
+
+import { answerRequest, failRequest, serveObjects } from '../core/addon/binding.js'
+import { messageOf } from '../core/errors/describe.js'
+import { bucketError, bucketReason } from '../core/errors/errors.js'
 import type { Bucket, ByteRange } from './backends/bucket.js'
 
 /** The limit on concurrent requests. One query may ask for over a hundred ranges, and each needs a connection. */

@@ -1,5 +1,5 @@
 // Copies a restore point to another prefix, without using the local disk.
-import { invalidArgument } from '../base/errors.js'
+import { invalidArgument } from '../core/errors/errors.js'
 import { type Bucket, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import {
   encodeIncrement,

@@ -1,8 +1,8 @@
 // Writes the files of a restore point into a folder.
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { bucketReason, fromNative, fromSystem, hasCode } from '../base/errors.js'
-import { finishRestore, restoreRange } from '../native/binding.js'
+import { finishRestore, restoreRange } from '../core/addon/binding.js'
+import { bucketReason, fromNative, fromSystem, hasCode } from '../core/errors/errors.js'
 import { coldName, indexName } from './files.js'
 import {
   damaged,

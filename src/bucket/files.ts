@@ -1,7 +1,8 @@
 // Uploads the files that a manifest lists. It remembers what the bucket already has, even after a failure, and sends
 // only the rest.
-import { bucketError } from '../base/errors.js'
-import type { NativeRange } from '../native/binding.js'
+
+import type { NativeRange } from '../core/addon/binding.js'
+import { bucketError } from '../core/errors/errors.js'
 import type { BucketReason } from '../types/index.js'
 import type { Bucket } from './backends/bucket.js'
 import { SMALL_OBJECT_BYTES } from './backends/bucket.js'

@@ -3,11 +3,11 @@
 import { createHash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { type GenericSchema, is } from 'valibot'
-import { isRecord } from '../base/describe.js'
-import { fromData } from '../base/error-data.js'
-import { bucketError } from '../base/errors.js'
-import { parseJson, stringifyJson } from '../base/platform.js'
-import { STORE_FORMAT } from '../native/layouts.js'
+import { STORE_FORMAT } from '../core/addon/layouts.js'
+import { isRecord } from '../core/errors/describe.js'
+import { fromData } from '../core/errors/error-data.js'
+import { bucketError } from '../core/errors/errors.js'
+import { parseJson, stringifyJson } from '../core/loop/platform.js'
 import { INCREMENT_HEADER, MANIFEST, RESTORED_POINT, SETTINGS } from './schemas.js'
 
 /** The format that is written. All earlier ones are read too. */
@@ -129,7 +129,7 @@ export interface Manifest {
   readonly directory?: string | undefined
   /**
    * The store's removal mark when the earlier restore points were last purged. The mark changes with each deletion (see
-   * log/removal-mark.ts), so while the store still has this one, there is nothing to purge.
+   * bucket/removal-mark.ts), so while the store still has this one, there is nothing to purge.
    */
   readonly purgedMark?: string | undefined
   readonly deferred?: DeferredPurge | undefined

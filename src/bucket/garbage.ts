@@ -1,7 +1,7 @@
 // Finds and deletes the objects that no restore point needs any more.
-import { invariant } from '../base/invariant.js'
-import { Task } from '../base/loop/task.js'
-import { Waiters } from '../base/loop/waiters.js'
+import { invariant } from '../core/errors/invariant.js'
+import { Task } from '../core/loop/task.js'
+import { Waiters } from '../core/loop/waiters.js'
 import { historyTime } from './clock.js'
 import { objectsOf } from './format.js'
 import type { BucketHistory, KeyedManifest } from './history.js'

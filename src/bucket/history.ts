@@ -1,5 +1,5 @@
 // Reads the history in a bucket, which is a chain of manifests, each followed by its increments.
-import { bucketError, bucketReason } from '../base/errors.js'
+import { bucketError, bucketReason } from '../core/errors/errors.js'
 import type { Bucket } from './backends/bucket.js'
 import {
   damaged,

@@ -1,7 +1,7 @@
 // Uploads increments, which contain the bytes appended to the log and the state log. Only one is in flight at a time,
 // so the bucket never has a gap.
-import { invariant } from '../base/invariant.js'
-import { now } from '../base/platform.js'
+import { invariant } from '../core/errors/invariant.js'
+import { now } from '../core/loop/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import { type AppendedRange, encodeIncrement, isOfStateLog, type Point } from './format.js'
 import { incrementKey } from './keys.js'

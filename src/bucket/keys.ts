@@ -1,6 +1,6 @@
 // The keys of a bucket's objects. Each includes the lease under which it was written, so keys of later leases sort
 // last.
-import { randomBytes } from '../base/platform.js'
+import { randomBytes } from '../core/loop/platform.js'
 
 export const FOLDERS = ['manifests/', 'increments/', 'files/', 'leases/', 'probes/'] as const
 export type Folder = (typeof FOLDERS)[number]

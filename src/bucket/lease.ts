@@ -4,13 +4,13 @@
 // To confirm its lease, a writer lists the leases and checks that its own is still the greatest. A successor puts its
 // lease before it reads the backup, so it sees everything that was put before a successful confirmation. That is why a
 // writer confirms before it acknowledges an upload, and before it deletes anything.
-import { isRecord } from '../base/describe.js'
-import { bucketError } from '../base/errors.js'
-import { invariant } from '../base/invariant.js'
-import { aborted, unlessAborted } from '../base/loop/abort.js'
-import { type Failures, Task } from '../base/loop/task.js'
-import { dateNow, now, parseJson, stringifyJson, wait } from '../base/platform.js'
-import { printable } from '../base/printable.js'
+import { isRecord } from '../core/errors/describe.js'
+import { bucketError } from '../core/errors/errors.js'
+import { invariant } from '../core/errors/invariant.js'
+import { printable } from '../core/errors/printable.js'
+import { aborted, unlessAborted } from '../core/loop/abort.js'
+import { dateNow, now, parseJson, stringifyJson, wait } from '../core/loop/platform.js'
+import { type Failures, Task } from '../core/loop/task.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import { serverTime, serverTimes, TOLERANCE_MS } from './clock.js'
 import { isRestoredPoint, type RestoredPoint } from './format.js'

@@ -1,7 +1,7 @@
 // Moves old segments from the disk to the bucket. A segment leaves the disk only after its object has been read back,
 // and a confirmed manifest lists it with its cold file. See docs/internals/cold-segments.md.
-import { bucketError, bucketReason, fromNative } from '../base/errors.js'
-import { now } from '../base/platform.js'
+import { bucketError, bucketReason, fromNative } from '../core/errors/errors.js'
+import { now } from '../core/loop/platform.js'
 import type { Bucket } from './backends/bucket.js'
 import type { StoredFiles } from './files.js'
 import type { StoredRange } from './format.js'

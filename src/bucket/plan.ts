@@ -1,6 +1,6 @@
 // Chooses the restore point for a time or a position, and fetches its objects.
-import { bucketError, bucketReason, invalidArgument } from '../base/errors.js'
-import { now, wait } from '../base/platform.js'
+import { bucketError, bucketReason, invalidArgument } from '../core/errors/errors.js'
+import { now, wait } from '../core/loop/platform.js'
 import { latestTime, mayBeLaterThan, timeAt } from './clock.js'
 import {
   type Increment,

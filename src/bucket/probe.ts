@@ -1,8 +1,8 @@
 // Tests whether a server has the consistency that leases and restores need, so that an unfit one is refused at once.
-import { messageOf } from '../base/describe.js'
-import { bucketError, bucketReason } from '../base/errors.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { wait } from '../base/platform.js'
+import { messageOf } from '../core/errors/describe.js'
+import { bucketError, bucketReason } from '../core/errors/errors.js'
+import { unlessAborted } from '../core/loop/abort.js'
+import { wait } from '../core/loop/platform.js'
 import { type Bucket, REORDERING_MS, SMALL_OBJECT_BYTES } from './backends/bucket.js'
 import { ignoreMissing } from './work.js'
 

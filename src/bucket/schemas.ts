@@ -1,7 +1,7 @@
 // What the JSON in a bucket must look like. The checks only answer yes or no, and callers keep the parsed value itself,
 // so members that this release does not know survive.
 import * as v from 'valibot'
-import { isRecord } from '../base/describe.js'
+import { isRecord } from '../core/errors/describe.js'
 import { type Folder, isKeyIn } from './keys.js'
 
 const FILE_MAX_BYTES = 2 ** 32

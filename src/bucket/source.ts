@@ -1,8 +1,9 @@
 // The backup's view of the store: a consistent set of files at one moment.
-import { LOST_LINK_START } from '../base/lost-link.js'
-import { dateNow } from '../base/platform.js'
-import type { NativePin, NativeStore } from '../native/binding.js'
-import { BATCH, ROW } from '../native/layouts.js'
+
+import type { NativePin, NativeStore } from '../core/addon/binding.js'
+import { BATCH, ROW } from '../core/addon/layouts.js'
+import { dateNow } from '../core/loop/platform.js'
+import { LOST_LINK_START } from '../core/read/lost-link.js'
 import type { PointTime } from './clock.js'
 import type { Point } from './format.js'
 import { hex } from './work.js'

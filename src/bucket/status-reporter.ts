@@ -1,6 +1,6 @@
 // Tracks the uploader's status and the problems of its tasks. If several tasks fail, the most serious is reported.
-import type { ErrorData } from '../base/error-data.js'
-import { isBucketConflict } from '../base/errors.js'
+import type { ErrorData } from '../core/errors/error-data.js'
+import { isBucketConflict } from '../core/errors/errors.js'
 import type { UploadStatus } from './status.js'
 
 export type UploaderJob = 'round' | 'manifest' | 'lease' | 'garbage' | 'loss'

@@ -1,6 +1,6 @@
 // What the uploader reports to the store's thread.
-import type { ErrorData } from '../base/error-data.js'
-import { dateNow } from '../base/platform.js'
+import type { ErrorData } from '../core/errors/error-data.js'
+import { dateNow } from '../core/loop/platform.js'
 import type { DeferredPurge, RecordedSettings } from './format.js'
 
 export interface UploadStatus {

@@ -1,11 +1,9 @@
 // A tenure is the period in which a writer holds one lease. It starts by taking over the history in the bucket, and
 // then continues that history with manifests and increments.
 
-import { fromNative, hasCode } from '../base/errors.js'
-import { invariant } from '../base/invariant.js'
-import { dateNow, now } from '../base/platform.js'
-import type { HistoryEnd } from '../log/bucket-backup.js'
-import { DEFAULT_HISTORY_MS } from '../log/restore-points.js'
+import { fromNative, hasCode } from '../core/errors/errors.js'
+import { invariant } from '../core/errors/invariant.js'
+import { dateNow, now } from '../core/loop/platform.js'
 import { PrefixCheck, type PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { HistoryClock, timeAt } from './clock.js'
@@ -33,8 +31,10 @@ import {
 import { OffloadBatch } from './offloading.js'
 import { bucketProblem, type SetProblem } from './problems.js'
 import { type GivenSettings, laterSettings, settingsAfter } from './recorded-settings.js'
+import { DEFAULT_HISTORY_MS } from './restore-points.js'
 import type { Moment } from './source.js'
 import type { UploadStatus } from './status.js'
+import type { HistoryEnd } from './store/interface.js'
 
 /** Matches the name of a log segment that a compaction has rewritten. */
 const REWRITTEN = /^segments\/\d+\.\d+\.seg$/

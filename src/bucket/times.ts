@@ -1,5 +1,5 @@
 // The intervals of the backup, in milliseconds. They affect only waiting times, never safety.
-import { COLLECT_MS } from '../log/restore-points.js'
+import { COLLECT_MS } from './restore-points.js'
 
 export interface Times {
   /** The time between renewals of a lease. */

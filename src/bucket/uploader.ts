@@ -6,7 +6,8 @@
 // This file has the main loop. Manifests and garbage collection run in the background, unless increments cannot
 // continue without a manifest. See docs/internals/bucket.md.
 
-import { type ErrorData, toData } from '../base/error-data.js'
+import type { NativeProblem } from '../core/addon/binding.js'
+import { type ErrorData, toData } from '../core/errors/error-data.js'
 import {
   bucketError,
   bucketReason,
@@ -14,12 +15,11 @@ import {
   fromNative,
   hasCode,
   isBucketConflict,
-} from '../base/errors.js'
-import { backoffMs, Task } from '../base/loop/task.js'
-import { within } from '../base/loop/time.js'
-import { Waiters } from '../base/loop/waiters.js'
-import { clearInterval, dateNow, now, setInterval } from '../base/platform.js'
-import type { NativeProblem } from '../native/binding.js'
+} from '../core/errors/errors.js'
+import { clearInterval, dateNow, now, setInterval } from '../core/loop/platform.js'
+import { backoffMs, Task } from '../core/loop/task.js'
+import { within } from '../core/loop/time.js'
+import { Waiters } from '../core/loop/waiters.js'
 import type { PrefixClaim } from './admission.js'
 import type { Bucket } from './backends/bucket.js'
 import { randomId } from './keys.js'

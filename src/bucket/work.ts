@@ -1,6 +1,6 @@
 // Helpers for concurrent work with a bucket.
 import { webcrypto } from 'node:crypto'
-import { bucketReason } from '../base/errors.js'
+import { bucketReason } from '../core/errors/errors.js'
 
 /** How many requests for small objects run concurrently. */
 export const SMALL_AT_ONCE = 8

@@ -1,6 +1,6 @@
 // Parses a command line with commander. The messages are our own, because commander's quote whole words, which may be secrets.
 import { Command, CommanderError, Option as CommanderOption } from 'commander'
-import { suggest } from '../base/validate/suggestion.js'
+import { suggest } from '../core/validate/suggestion.js'
 import {
   type CliCommand,
   type Option,

@@ -1,6 +1,7 @@
 // Describes a consumer's filter, timers and workers as text for `tetralog consumers`.
-import { stringifyJson } from '../base/platform.js'
-import { printable } from '../base/printable.js'
+
+import { printable } from '../core/errors/printable.js'
+import { stringifyJson } from '../core/loop/platform.js'
 import type { ConsumerInfo, Due, Filter, WorkerInfo } from '../types/index.js'
 import { counted, grouped } from './terminal.js'
 import { pad, wrap } from './text.js'

@@ -1,6 +1,6 @@
 // The code shared by `delete` and `redact`: count first, apply with --yes, list, and undo.
 import { rm } from 'node:fs/promises'
-import { TetralogError } from '../base/errors.js'
+import { TetralogError } from '../core/errors/errors.js'
 import type { Store } from '../store.js'
 import type { Deleted, DeleteOptions, Deletion, Filter } from '../types/index.js'
 import { type Invocation, UsageError } from './command.js'

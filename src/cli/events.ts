@@ -1,10 +1,10 @@
 // Formats events as table rows, and as lines for programs.
 
-import { writeLine } from '../features/transfer/ndjson.js'
-import { clock } from '../log/codec/clock.js'
-import { kindOf } from '../log/codec/payload.js'
-import { renamedPayload } from '../log/read/served-payload.js'
-import { PAYLOAD_KIND } from '../native/layouts.js'
+import { PAYLOAD_KIND } from '../core/addon/layouts.js'
+import { clock } from '../core/codec/clock.js'
+import { kindOf } from '../core/codec/payload.js'
+import { writeLine } from '../transfer/ndjson.js'
+import { renamedPayload } from '../transfer/served-payload.js'
 import type { RecordedEvent } from '../types/index.js'
 import { type Cell, Table } from './table.js'
 import type { Terminal } from './terminal.js'

@@ -1,8 +1,8 @@
 // Parses values that several options take: filters, times, positions and numbers.
 
-import { withPrefixes } from '../base/validate/no-pattern.js'
-import { dateOfTime, readTime } from '../base/validate/time.js'
-import { parseFilter } from '../log/codec/exact-numbers.js'
+import { parseFilter } from '../core/codec/exact-numbers.js'
+import { withPrefixes } from '../core/validate/no-pattern.js'
+import { dateOfTime, readTime } from '../core/validate/time.js'
 import type { Filter, JsonMatch } from '../types/index.js'
 import { type Options, type OptionValues, UsageError } from './command.js'
 

@@ -1,6 +1,6 @@
 // Makes the errors of the API name the command's flags instead of the API's options.
-import { messageOf } from '../base/describe.js'
-import { TetralogError, withArgumentNamed } from '../base/errors.js'
+import { messageOf } from '../core/errors/describe.js'
+import { TetralogError, withArgumentNamed } from '../core/errors/errors.js'
 
 /** Finds the `TetralogError` in an error's chain of causes. */
 export function causeOf(error: unknown): TetralogError | undefined {

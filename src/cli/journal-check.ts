@@ -2,13 +2,13 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { offAbort, onAbort } from '../base/loop/abort.js'
-import { stringifyJson } from '../base/platform.js'
 import { itemKeysOf } from '../cluster/item-macs.js'
 import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
-import { isServerUrl } from '../rpc/address.js'
+import { offAbort, onAbort } from '../core/loop/abort.js'
+import { stringifyJson } from '../core/loop/platform.js'
+import { isServerUrl } from '../remote/rpc/address.js'
 import { contextOf } from '../store.js'
 import type { Journal } from '../types/index.js'
 import {

@@ -4,10 +4,10 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { env } from 'node:process'
 import { pathToFileURL } from 'node:url'
-import { homeOf, type OwnHome } from '../base/journal-home.js'
 import { isUnavailable, unavailable, withAdvice } from '../cluster/errors.js'
+import { homeOf, type OwnHome } from '../cluster/interface/journal-home.js'
+import { addressOf as parseAddress } from '../cluster/journals/arguments.js'
 import { checkedJournal } from '../cluster/options.js'
-import { addressOf as parseAddress } from '../journals/arguments.js'
 import type { Journal } from '../types/index.js'
 import { type Options, type OptionValues, UsageError, variable } from './command.js'
 import { withFlag } from './flag-names.js'
@@ -41,14 +41,14 @@ const KINDS = [
   {
     schemes: /^postgres(?:ql)?:\/\//,
     async make(connectionString: string, name: string): Promise<Journal> {
-      const { postgresJournal } = await import('../journals/postgres.js')
+      const { postgresJournal } = await import('../cluster/journals/postgres.js')
       return postgresJournal({ connectionString, name })
     },
   },
   {
     schemes: /^(?:nats|tls):\/\//,
     async make(servers: string, name: string): Promise<Journal> {
-      const { natsJournal } = await import('../journals/nats.js')
+      const { natsJournal } = await import('../cluster/journals/nats.js')
       return natsJournal({ servers, name })
     },
   },

@@ -2,10 +2,10 @@
 // line.
 
 import { env } from 'node:process'
-import { readTextFile } from '../base/bounded-reads.js'
-import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../base/integrity.js'
-import { plainText } from '../base/plain-text.js'
-import { lacksKeys } from '../log/stats.js'
+import { plainText } from '../core/codec/plain-text.js'
+import { readTextFile } from '../core/files/bounded-reads.js'
+import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../integrity/options.js'
+import { lacksKeys } from '../stats/stats.js'
 import { contextOf, type Store } from '../store.js'
 import type { IntegrityOptions, Secret } from '../types/index.js'
 import { type Options, type OptionValues, UsageError } from './command.js'

@@ -2,7 +2,7 @@
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { platform } from 'node:process'
-import { hasCode } from '../base/errors.js'
+import { hasCode } from '../core/errors/errors.js'
 import { openDirectory } from '../open/embedded.js'
 import type { OpenOptions } from '../open/options.js'
 import { type Store, storeOf } from '../store.js'
@@ -17,7 +17,7 @@ export async function createStore(
   path: string,
   { shared: _, ...options }: OpenOptions,
 ): Promise<NewStore | undefined> {
-  const { listenLocally } = await import('../open/shared/listener.js')
+  const { listenLocally } = await import('../remote/shared/listener.js')
   const before = await readdir(path).catch(() => undefined)
   const open = await openDirectory(path, options).catch((error: unknown) =>
     hasCode(error, 'ERR_LOCKED') ? undefined : Promise.reject(error),

@@ -1,10 +1,10 @@
 // Finds the requested command, runs it, and reports errors.
 
 import { constants } from 'node:os'
-import { printable } from '../base/printable.js'
-import { suggest } from '../base/validate/suggestion.js'
-import { version } from '../native/binding.js'
-import { isServerUrl } from '../rpc/address.js'
+import { version } from '../core/addon/binding.js'
+import { printable } from '../core/errors/printable.js'
+import { suggest } from '../core/validate/suggestion.js'
+import { isServerUrl } from '../remote/rpc/address.js'
 import { parseCommandLine } from './arguments.js'
 import { type CliCommand, FAILED, UsageError } from './command.js'
 import { append } from './commands/append.js'

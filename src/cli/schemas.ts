@@ -1,6 +1,6 @@
 // The options with which commands that append name their schemas.
-import type { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { moduleOf } from '../open/serve-options.js'
+import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
+import { moduleOf } from '../server/program/options.js'
 import { type OptionValues, UsageError } from './command.js'
 import { withFlag } from './flag-names.js'
 

@@ -1,11 +1,11 @@
 // Logs events of the process and the store for `serve`. Requests are logged by the server's thread.
 import process from 'node:process'
-import type { Logger } from '../base/logger.js'
-import { Task } from '../base/loop/task.js'
-import { within } from '../base/loop/time.js'
-import { now } from '../base/platform.js'
-import { clusterChanges } from '../base/telemetry.js'
-import { CLUSTER_STATS } from '../log/calls.js'
+import { CLUSTER_STATS } from '../core/calls/calls.js'
+import { clusterChanges } from '../core/health/telemetry.js'
+import { now } from '../core/loop/platform.js'
+import { Task } from '../core/loop/task.js'
+import { within } from '../core/loop/time.js'
+import type { Logger } from '../server/program/logger.js'
 import { contextOf, type Store } from '../store.js'
 import type { ClusterChange, ClusterStats } from '../types/index.js'
 

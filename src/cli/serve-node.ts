@@ -1,8 +1,8 @@
 // The options with which `serve` runs as a node of a cluster.
 
-import { plainLine } from '../base/plain-text.js'
 import { READS } from '../cluster/options.js'
-import { checkedAddress } from '../rpc/address.js'
+import { plainLine } from '../core/codec/plain-text.js'
+import { checkedAddress } from '../remote/rpc/address.js'
 import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'
 import type { NodeLink, StoreOptions } from '../types/index.js'

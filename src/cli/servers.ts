@@ -1,9 +1,10 @@
 // Connects commands to a server instead of a directory. No message here shows a token, or a URL that may have one.
-import { readTextFile } from '../base/bounded-reads.js'
-import { TetralogError } from '../base/errors.js'
-import { plainLine, plainText } from '../base/plain-text.js'
-import { checkedCredentials, isServerUrl, type TlsSettings } from '../rpc/address.js'
-import { isAboutCertificate } from '../rpc/certificate-refusal.js'
+
+import { plainLine, plainText } from '../core/codec/plain-text.js'
+import { TetralogError } from '../core/errors/errors.js'
+import { readTextFile } from '../core/files/bounded-reads.js'
+import { checkedCredentials, isServerUrl, type TlsSettings } from '../remote/rpc/address.js'
+import { isAboutCertificate } from '../remote/rpc/certificate-refusal.js'
 import { Store } from '../store.js'
 import { type Invocation, type Options, UsageError, variable } from './command.js'
 import { withFlag } from './flag-names.js'

@@ -1,6 +1,7 @@
 // Human-readable tables. If a row is too long for the terminal, the widest cells are truncated, so that every column stays.
-import { stringifyJson } from '../base/platform.js'
-import { printable } from '../base/printable.js'
+
+import { printable } from '../core/errors/printable.js'
+import { stringifyJson } from '../core/loop/platform.js'
 import type { Terminal } from './terminal.js'
 import { cut, pad, widthOf } from './text.js'
 

@@ -1,9 +1,9 @@
 // A command's output. It chooses between text and JSON, escapes control characters on a terminal, and stops the command when
 // its output is closed.
 import { Writable } from 'node:stream'
-import { now, setInterval, stringifyJson } from '../base/platform.js'
-import { printable, printableLines } from '../base/printable.js'
-import { outputIsClosed } from '../native/binding.js'
+import { outputIsClosed } from '../core/addon/binding.js'
+import { printable, printableLines } from '../core/errors/printable.js'
+import { now, setInterval, stringifyJson } from '../core/loop/platform.js'
 import type { Progress } from '../types/index.js'
 
 /** The reader of the output has closed it, as `head` does. */

@@ -1,7 +1,7 @@
 // Reminds operators that the files of a store are not enough to read its encrypted events.
 
-import { newestEnvelopeBound } from '../features/encryption/envelope-bound.js'
 import { usesDefaultVault } from '../open/default-vault.js'
+import { newestEnvelopeBound } from '../personal/declaring/envelope-bound.js'
 import { contextOf, type Store } from '../store.js'
 
 const ADVICE =

@@ -1,8 +1,8 @@
 // What a command's signal does once the command has decided. While no request can have arrived, the command rejects with
 // the signal's reason, which always means that nothing is stored. Otherwise it gets one more second.
-import { afterAppend } from '../base/coded-error.js'
-import { ABORT_GRACE_MS, commandAborted } from '../base/command-aborted.js'
-import { offAbort, onAbort } from '../base/loop/abort.js'
+import { afterAppend } from '../core/errors/coded-error.js'
+import { offAbort, onAbort } from '../core/loop/abort.js'
+import { ABORT_GRACE_MS, commandAborted } from '../folds/commands/command-aborted.js'
 
 export interface Storing {
   /** Takes the place of the command's signal. */

@@ -1,11 +1,10 @@
 // The client's `append()`, `load()` and `execute()`. The server derives the ids of a command's events as a `Store`
 // does, so each recognises a command that the other has executed.
-import { applyEvent } from '../base/apply-event.js'
-import { CodedError, invalidArgument } from '../base/coded-error.js'
-import { describe, isRecord } from '../base/describe.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { initialStateOf } from '../base/shared-objects.js'
-import { changeDetector } from '../base/state-changes.js'
+
+import { receiptOf } from '../core/append/versions.js'
+import { CodedError, invalidArgument } from '../core/errors/coded-error.js'
+import { describe, isRecord } from '../core/errors/describe.js'
+import { unlessAborted } from '../core/loop/abort.js'
 import {
   boolean,
   type Fields,
@@ -13,9 +12,11 @@ import {
   optionalSignal,
   readFields,
   syncResult,
-} from '../base/validate/options.js'
-import { wellFormed } from '../base/validate/text.js'
-import { receiptOf } from '../base/versions.js'
+} from '../core/validate/options.js'
+import { wellFormed } from '../core/validate/text.js'
+import { applyEvent } from '../folds/apply-event.js'
+import { changeDetector } from '../folds/commands/state-changes.js'
+import { initialStateOf } from '../folds/shared-objects.js'
 import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
 import { withAbortGrace } from './aborting.js'
 import { filtersFrom } from './decode.js'

@@ -1,10 +1,11 @@
 // The client's `consumers`: pull consumers over HTTP.
-import { invalidArgument } from '../base/coded-error.js'
-import { isRecord } from '../base/describe.js'
-import { optionalSignal, readFields } from '../base/validate/options.js'
-import { parkedEvent, parkedOptions } from '../base/validate/parked.js'
-import { refuseReceived, settlementError } from '../base/validate/settlement.js'
-import { wellFormed } from '../base/validate/text.js'
+
+import { parkedEvent, parkedOptions } from '../consumers/parked-arguments.js'
+import { refuseReceived, settlementError } from '../consumers/pull/settlement.js'
+import { invalidArgument } from '../core/errors/coded-error.js'
+import { isRecord } from '../core/errors/describe.js'
+import { optionalSignal, readFields } from '../core/validate/options.js'
+import { wellFormed } from '../core/validate/text.js'
 import type {
   AnyEvents,
   ConsumerInfo,

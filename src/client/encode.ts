@@ -1,17 +1,17 @@
 // Converts arguments to JSON. The server validates them, so this file rejects only values that JSON would silently
 // change.
 
-import { invalidArgument } from '../base/coded-error.js'
-import { describe, isRecord } from '../base/describe.js'
 import {
   DATE_REFUSED,
   hasOwnToJson,
   instanceProblem,
   isTemporal,
   TEMPORAL_REFUSED,
-} from '../base/lost-in-json.js'
-import { refuseEntityStar, refuseScopeStar } from '../base/validate/no-pattern.js'
-import { type Fields, readFields, refuseUnknownKeys } from '../base/validate/options.js'
+} from '../core/codec/lost-in-json.js'
+import { invalidArgument } from '../core/errors/coded-error.js'
+import { describe, isRecord } from '../core/errors/describe.js'
+import { refuseEntityStar, refuseScopeStar } from '../core/validate/no-pattern.js'
+import { type Fields, readFields, refuseUnknownKeys } from '../core/validate/options.js'
 import type { Filter } from '../types/index.js'
 import { keyMissing } from './errors.js'
 

@@ -1,5 +1,5 @@
 // The errors that the client raises itself, and those that it reads from a server's responses.
-import { CodedError } from '../base/coded-error.js'
+import { CodedError } from '../core/errors/coded-error.js'
 
 /** Problem details (RFC 9457), with the fields of a `TetralogError`. */
 export interface ProblemDetails {

@@ -4,9 +4,9 @@
 // leaves validation and most rules to the server. Messages count towards that size, but comments do not.
 // docs/internals/client.md explains the design.
 /// <reference lib="esnext.disposable" preserve="true" />
-import { invalidArgument } from '../base/coded-error.js'
-import { integer, readFields } from '../base/validate/options.js'
-import { wellFormed } from '../base/validate/text.js'
+import { invalidArgument } from '../core/errors/coded-error.js'
+import { integer, readFields } from '../core/validate/options.js'
+import { wellFormed } from '../core/validate/text.js'
 import type { AnyEvents, EventType, OneOrMore } from '../types/index.js'
 import { Commands } from './commands.js'
 import { consumersOf } from './consumers.js'
@@ -18,7 +18,7 @@ import type { Token } from './tokens.js'
 import { HttpTransport } from './transport.js'
 import type { Client, ClientOptions, DecryptOption } from './types.js'
 
-export { type ErrorCode, type ErrorDetails, TetralogError } from '../base/coded-error.js'
+export { type ErrorCode, type ErrorDetails, TetralogError } from '../core/errors/coded-error.js'
 export type {
   AppendCondition,
   AppendOptions,

@@ -1,9 +1,9 @@
 // The client's readings and queries. After a broken connection, a read resumes after its last event, and still ends at
 // the head that it started with.
 
-import { invalidArgument } from '../base/coded-error.js'
-import { noTags } from '../base/validate/no-tags.js'
-import { boolean, optionalSignal, readFields, syncResult } from '../base/validate/options.js'
+import { invalidArgument } from '../core/errors/coded-error.js'
+import { noTags } from '../core/validate/no-tags.js'
+import { boolean, optionalSignal, readFields, syncResult } from '../core/validate/options.js'
 import type {
   AppendCondition,
   ClockInput,

@@ -1,8 +1,8 @@
 // A subscription over HTTP. After a broken connection it resumes from the last event that it received, so it has
 // neither gaps nor duplicates.
-import { invalidArgument } from '../base/coded-error.js'
-import { offAbort, onAbort } from '../base/loop/abort.js'
-import { EVENTS_MISSED, MissedCheck } from '../base/missed-check.js'
+import { invalidArgument } from '../core/errors/coded-error.js'
+import { offAbort, onAbort } from '../core/loop/abort.js'
+import { EVENTS_MISSED, MissedCheck } from '../core/read/missed-check.js'
 import type { Checkpoint, RecordedEvent, SubscribeOptions, Subscription } from '../types/index.js'
 import { eventOf } from './decode.js'
 import type { RawJson } from './encode.js'

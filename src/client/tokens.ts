@@ -1,6 +1,6 @@
 // The access token of each call. No token is kept between calls, because the next call may be another user's.
-import { type CodedError, invalidArgument } from '../base/coded-error.js'
-import { messageOf } from '../base/describe.js'
+import { type CodedError, invalidArgument } from '../core/errors/coded-error.js'
+import { messageOf } from '../core/errors/describe.js'
 import { errorOf } from './errors.js'
 
 export type Token = string | (() => string | PromiseLike<string>) | undefined

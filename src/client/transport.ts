@@ -1,8 +1,8 @@
 // Sends the client's requests, and retries them during an outage. This file also handles
 // the timeouts, and failover between addresses.
-import { CodedError } from '../base/coded-error.js'
-import { messageOf } from '../base/describe.js'
-import { offAbort, onAbort, unlessAborted } from '../base/loop/abort.js'
+import { CodedError } from '../core/errors/coded-error.js'
+import { messageOf } from '../core/errors/describe.js'
+import { offAbort, onAbort, unlessAborted } from '../core/loop/abort.js'
 import { jsonOf } from './encode.js'
 import {
   errorOf,

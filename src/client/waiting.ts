@@ -1,5 +1,5 @@
 // Timers and signals, with only what every runtime provides.
-import { unlessAborted } from '../base/loop/abort.js'
+import { unlessAborted } from '../core/loop/abort.js'
 
 /** Resolves after `ms`, or as soon as `early` settles. It always clears its timer. */
 export async function sleep(

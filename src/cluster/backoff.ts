@@ -1,6 +1,6 @@
 // Makes a node that writes continuously pause now and then. Another node must read the latest entry before it can put
 // the next one, so without pauses it would lose every race.
-import { now } from '../base/platform.js'
+import { now } from '../core/loop/platform.js'
 
 /** The shortest and longest time between pauses. It is reset when another node writes, and doubles while none does. */
 const TURN_MS = [40, 500] as const

@@ -2,10 +2,10 @@
 // the journal started. A joining store either writes that entry, or checks that it matches the existing one.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { invalidArgument } from '../base/errors.js'
-import { dateNow, now, parseJson, randomUUID, stringifyJson, wait } from '../base/platform.js'
-import { writeUuid } from '../log/codec/uuid.js'
-import type { NativeNode, NativeOrigin } from '../native/binding.js'
+import type { NativeNode, NativeOrigin } from '../core/addon/binding.js'
+import { writeUuid } from '../core/codec/uuid.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { dateNow, now, parseJson, randomUUID, stringifyJson, wait } from '../core/loop/platform.js'
 import {
   type AppliedIndex,
   type BootstrapEntry,

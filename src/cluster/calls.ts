@@ -1,5 +1,5 @@
 // Declares the writer calls that nodes make.
-import type { CallDeclaration } from '../log/writer.js'
+import type { CallDeclaration } from '../core/calls/writer.js'
 
 /**
  * Appends that one node forwards to another. The receiver is named, because its address may lead to a different node.

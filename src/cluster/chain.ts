@@ -1,5 +1,5 @@
 // Checks that each journal entry follows the previous one, and reassembles changes that were split into parts.
-import { parseJson } from '../base/platform.js'
+import { parseJson } from '../core/loop/platform.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import {
   changed,

@@ -1,5 +1,5 @@
 // Publishes a diagnostics event when a node comes up or goes down, and when another node becomes the writer.
-import { clusterChanges } from '../base/telemetry.js'
+import { clusterChanges } from '../core/health/telemetry.js'
 import type { ClusterChange, NodeInfo } from '../types/index.js'
 
 export class ClusterChanges {

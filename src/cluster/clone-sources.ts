@@ -1,6 +1,6 @@
 // Finds the peers that an empty node can clone. It has no state log yet, so it searches the journal for their reports.
 
-import { TIMEOUTS } from '../base/timeouts.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
 import type { AppliedIndex, KeyedJournal } from './chain.js'
 import { hashOf } from './items.js'
 import { reportsIn } from './journal-reports.js'

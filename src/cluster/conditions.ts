@@ -1,7 +1,7 @@
 // Shares a node's problems with the other nodes, as part of its report.
 
-import { type Condition, type Conditions, MAX_CONDITIONS } from '../base/conditions.js'
-import { stringifyJson } from '../base/platform.js'
+import { type Condition, type Conditions, MAX_CONDITIONS } from '../core/health/conditions.js'
+import { stringifyJson } from '../core/loop/platform.js'
 import type { Problem, ProblemCode } from '../types/index.js'
 import type { Members, Report } from './members.js'
 import type { Replica } from './replica.js'

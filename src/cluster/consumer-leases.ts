@@ -1,26 +1,18 @@
 // Decides which node runs a consumer, by means of a lease on the consumer's name.
 
-import { consumerRunning } from '../base/errors.js'
-import { aborted } from '../base/loop/abort.js'
-import { isTemporary } from '../base/loop/task.js'
-import { within } from '../base/loop/time.js'
-import { now, timeoutSignal } from '../base/platform.js'
-import type { ConsumerContext } from '../features/consumers/context.js'
-import type {
-  AskHere,
-  ConsumerLeases,
-  RecordsUpdate,
-} from '../features/consumers/ownership/owners.js'
-import type {
-  ConsumerRequest,
-  OwnerCall,
-  OwnerReply,
-} from '../features/consumers/ownership/protocol.js'
-import type { PullRequest } from '../features/consumers/pull/calls.js'
-import { readKeys, readRecord } from '../features/consumers/state/records.js'
-import type { PeerAddress } from '../log/node-settings.js'
-import type { FencingToken } from '../log/writer.js'
+import type { ConsumerContext } from '../consumers/context.js'
+import type { AskHere, ConsumerLeases, RecordsUpdate } from '../consumers/ownership/owners.js'
+import type { ConsumerRequest, OwnerCall, OwnerReply } from '../consumers/ownership/protocol.js'
+import type { PullRequest } from '../consumers/pull/calls.js'
+import { readKeys, readRecord } from '../consumers/state/records.js'
+import type { FencingToken } from '../core/calls/writer.js'
+import { consumerRunning } from '../core/errors/errors.js'
+import { aborted } from '../core/loop/abort.js'
+import { now, timeoutSignal } from '../core/loop/platform.js'
+import { isTemporary } from '../core/loop/task.js'
+import { within } from '../core/loop/time.js'
 import type { Cluster } from './cluster.js'
+import type { PeerAddress } from './interface/node-settings.js'
 import { CONSUMER_LEASES, type NodeLease } from './leases.js'
 import { PullForwarder } from './pull-forwarder.js'
 

@@ -1,7 +1,7 @@
 // The errors of a node and its journal. Each message names the journal, and says what to do.
 import { isNativeError } from 'node:util/types'
-import { messageOf } from '../base/describe.js'
-import { CodedError, hasCode, keyError, type TetralogError } from '../base/errors.js'
+import { messageOf } from '../core/errors/describe.js'
+import { CodedError, hasCode, keyError, type TetralogError } from '../core/errors/errors.js'
 import type { Journal, JournalReason, NodeProblem } from '../types/index.js'
 import type { MacFault } from './item-macs.js'
 

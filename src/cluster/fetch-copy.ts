@@ -1,9 +1,9 @@
 // Downloads the files of a node from its server.
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
-import { getBuiltinModule, parseJson } from '../base/platform.js'
-import type { Address } from '../rpc/address.js'
-import { certificateRefusal } from '../rpc/certificate-refusal.js'
+import { getBuiltinModule, parseJson } from '../core/loop/platform.js'
+import type { Address } from '../remote/rpc/address.js'
+import { certificateRefusal } from '../remote/rpc/certificate-refusal.js'
 import type { Progress } from '../types/index.js'
 import { receiveCopy } from './copy-receiver.js'
 import { COPY_TYPE } from './copy-stream.js'

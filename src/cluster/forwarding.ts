@@ -1,14 +1,14 @@
 // Forwards a node's appends to the node that is currently writing, so that the two do not race for each entry. If
 // forwarding fails, the node puts the appends itself, and their deduplication tokens prevent duplicates.
 
-import type { Conditions } from '../base/conditions.js'
-import type { TetralogError } from '../base/errors.js'
-import { within } from '../base/loop/time.js'
-import { Outcomes } from '../log/append/receipt.js'
-import type { PeerAddress } from '../log/node-settings.js'
-import type { NativeNode } from '../native/binding.js'
-import { isWriterFailure } from '../rpc/written.js'
+import type { NativeNode } from '../core/addon/binding.js'
+import { Outcomes } from '../core/append/receipt.js'
+import type { TetralogError } from '../core/errors/errors.js'
+import type { Conditions } from '../core/health/conditions.js'
+import { within } from '../core/loop/time.js'
+import { isWriterFailure } from '../remote/rpc/written.js'
 import { FORWARD } from './calls.js'
+import type { PeerAddress } from './interface/node-settings.js'
 import { Peers } from './peers.js'
 
 const REPLY_MS = 2000

@@ -1,7 +1,7 @@
 // The MACs of journal entries. The nodes of a protected store add one to each entry, and reject entries without one.
 import { timingSafeEqual } from 'node:crypto'
-import type { Integrity } from '../base/integrity.js'
-import { deriveKey, keyId, writeMac } from '../native/binding.js'
+import { deriveKey, keyId, writeMac } from '../core/addon/binding.js'
+import type { Integrity } from '../integrity/options.js'
 
 const CONTEXT = 'tetralog 2026-12-26 item key'
 const [ID_BYTES, MAC_BYTES] = [8, 16]

@@ -1,8 +1,8 @@
 // Encodes and decodes journal entries. Each entry has the hash of its predecessor, and carries one of the engine's
 // changes or a part of one. docs/format.md specifies the layout.
 import { createHash } from 'node:crypto'
-import { fillRandom, randomBytes } from '../base/platform.js'
-import { PROTOCOL } from '../native/layouts.js'
+import { PROTOCOL } from '../core/addon/layouts.js'
+import { fillRandom, randomBytes } from '../core/loop/platform.js'
 import { type ItemKeys, type MacFault, macFault, TRAILER_BYTES, writeTrailer } from './item-macs.js'
 
 const FORMAT = { plain: 1, withMac: 2 } as const

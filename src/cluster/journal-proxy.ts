@@ -2,8 +2,10 @@
 // its methods must run in the application's thread.
 import { isUint8Array } from 'node:util/types'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
-import { messageOf } from '../base/describe.js'
-import { fromData } from '../base/error-data.js'
+import { messageOf } from '../core/errors/describe.js'
+import { fromData } from '../core/errors/error-data.js'
+import { Link } from '../threads/link.js'
+import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
 import {
   callHome,
   type HomeCall,
@@ -11,10 +13,8 @@ import {
   homeOf,
   homeOver,
   JOURNAL_HOME,
-} from '../base/journal-home.js'
-import { Link } from '../base/loop/link.js'
-import type { NodeSettings } from '../log/node-settings.js'
-import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
+} from './interface/journal-home.js'
+import type { NodeSettings } from './interface/node-settings.js'
 import { tryWatch } from './timeout-journal.js'
 
 type Method = 'put' | 'read' | 'last' | 'prune' | 'close'

@@ -1,10 +1,10 @@
 // Reads the nodes' reports from the journal itself, for a process that has not opened its copy of the store yet.
 
-import { dateNow } from '../base/platform.js'
-import { TIMEOUTS } from '../base/timeouts.js'
-import { decodeRecord } from '../log/state/records.js'
-import { nodeValues } from '../native/binding.js'
-import { PROTOCOL } from '../native/layouts.js'
+import { nodeValues } from '../core/addon/binding.js'
+import { PROTOCOL } from '../core/addon/layouts.js'
+import { dateNow } from '../core/loop/platform.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
+import { decodeRecord } from '../core/state/records.js'
 import type { KeyedJournal } from './chain.js'
 import { newer, olderNode, refusedFirst } from './errors.js'
 import { isMacFault } from './item-macs.js'

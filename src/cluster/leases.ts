@@ -2,13 +2,13 @@
 // it is conditional on that value, its fencing token. So a node that has lost its lease cannot change anything, however
 // late it finds out.
 
-import { isOutdatedDecision } from '../base/errors.js'
-import { aborted } from '../base/loop/abort.js'
-import { Locks } from '../base/loop/locks.js'
-import { within } from '../base/loop/time.js'
-import { decodeRecord, encodeRecord } from '../log/state/records.js'
-import type { StateLog } from '../log/state/state-log.js'
-import type { FencingToken } from '../log/writer.js'
+import type { FencingToken } from '../core/calls/writer.js'
+import { isOutdatedDecision } from '../core/errors/errors.js'
+import { aborted } from '../core/loop/abort.js'
+import { Locks } from '../core/loop/locks.js'
+import { within } from '../core/loop/time.js'
+import { decodeRecord, encodeRecord } from '../core/state/records.js'
+import type { StateLog } from '../core/state/state-log.js'
 import { randomId } from './items.js'
 import type { Members } from './members.js'
 

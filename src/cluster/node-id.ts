@@ -3,10 +3,10 @@
 
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
-import { fromSystem } from '../base/errors.js'
-import { giveAccessTo, storeAccessIn } from '../base/file-access.js'
-import { syncFile } from '../base/file-sync.js'
+import { fromSystem } from '../core/errors/errors.js'
+import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
+import { giveAccessTo, storeAccessIn } from '../core/files/file-access.js'
+import { syncFile } from '../core/files/file-sync.js'
 import { hashOf, randomId } from './items.js'
 
 export const NODE_FILE = 'NODE'

@@ -1,16 +1,16 @@
 // RPC connections to other nodes. They do not reconnect: a call fails with its connection, and the caller falls back to
 // the journal.
 
-import type { Conditions } from '../base/conditions.js'
-import type { TetralogError } from '../base/errors.js'
-import { withEither } from '../base/loop/abort.js'
-import { Task } from '../base/loop/task.js'
-import { now, timeoutSignal } from '../base/platform.js'
-import type { PeerAddress } from '../log/node-settings.js'
-import { isAboutCertificate } from '../rpc/certificate-refusal.js'
-import { RpcClient } from '../rpc/client.js'
-import { singleConnection } from '../rpc/dialer.js'
-import { NetworkDialer } from '../rpc/network-dialer.js'
+import type { TetralogError } from '../core/errors/errors.js'
+import type { Conditions } from '../core/health/conditions.js'
+import { withEither } from '../core/loop/abort.js'
+import { now, timeoutSignal } from '../core/loop/platform.js'
+import { Task } from '../core/loop/task.js'
+import { isAboutCertificate } from '../remote/rpc/certificate-refusal.js'
+import { RpcClient } from '../remote/rpc/client.js'
+import { singleConnection } from '../remote/rpc/dialer.js'
+import { NetworkDialer } from '../remote/rpc/network-dialer.js'
+import type { PeerAddress } from './interface/node-settings.js'
 
 const DIAL_MS = 1000
 /** After a failure, a node is not contacted again for this long. */

@@ -1,8 +1,8 @@
 // Each node's process holds a lock in the journal's database, which ends with its connection. So the others learn of a
 // kill within a second, and need not wait for missed reports. A wrong guess is safe, because leases fence every save.
 
-import type { JournalHome } from '../base/journal-home.js'
-import { Task } from '../base/loop/task.js'
+import { Task } from '../core/loop/task.js'
+import type { JournalHome } from './interface/journal-home.js'
 import type { Members } from './members.js'
 
 const CHECK_MS = 250

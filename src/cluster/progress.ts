@@ -1,5 +1,5 @@
 // Tracks when the calls that wait on a node last made progress. Their timeout counts from that moment.
-import { now } from '../base/platform.js'
+import { now } from '../core/loop/platform.js'
 
 /**
  * After this many setbacks the node is too slow for its cluster, and its writes time out even though bytes are moving.

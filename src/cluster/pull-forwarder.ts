@@ -1,24 +1,20 @@
 // Forwards the calls of a pull consumer to the node that runs it, over the link if possible, and otherwise through the
 // journal.
 
-import { type ErrorData, fromData, toData } from '../base/error-data.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { within } from '../base/loop/time.js'
-import { timeoutSignal } from '../base/platform.js'
-import type { ConsumerContext } from '../features/consumers/context.js'
-import type { OwnerReply } from '../features/consumers/ownership/protocol.js'
-import {
-  type PullRequest,
-  type ReceiveReply,
-  releasesOf,
-} from '../features/consumers/pull/calls.js'
-import type { OtherNodes } from '../features/consumers/pull/pull-consumers.js'
-import { ERASED } from '../features/consumers/state/erasure.js'
-import type { PeerAddress } from '../log/node-settings.js'
-import { readEvents } from '../log/read/by-position.js'
-import type { Session } from '../log/read/session.js'
-import type { CallDeclaration } from '../log/writer.js'
+import type { ConsumerContext } from '../consumers/context.js'
+import type { OwnerReply } from '../consumers/ownership/protocol.js'
+import { type PullRequest, type ReceiveReply, releasesOf } from '../consumers/pull/calls.js'
+import type { OtherNodes } from '../consumers/pull/pull-consumers.js'
+import { ERASED } from '../consumers/state/erasure.js'
+import type { CallDeclaration } from '../core/calls/writer.js'
+import { type ErrorData, fromData, toData } from '../core/errors/error-data.js'
+import { unlessAborted } from '../core/loop/abort.js'
+import { timeoutSignal } from '../core/loop/platform.js'
+import { within } from '../core/loop/time.js'
+import { readEvents } from '../core/read/by-position.js'
+import type { Session } from '../core/read/session.js'
 import type { Cluster } from './cluster.js'
+import type { PeerAddress } from './interface/node-settings.js'
 import { CONSUMER_LEASES } from './leases.js'
 import { Peers } from './peers.js'
 

@@ -1,9 +1,9 @@
 // Repeats on this node's files the purges that other nodes have made on theirs.
 
-import { Mutex } from '../base/loop/mutex.js'
-import { compactFinal } from '../features/deletion/compact.js'
-import { compactFiles } from '../features/deletion/compact-files.js'
-import type { DeletionContext } from '../features/deletion/context.js'
+import { Mutex } from '../core/loop/mutex.js'
+import { compactFinal } from '../deletion/compaction/compact.js'
+import { compactFiles } from '../deletion/compaction/compact-files.js'
+import type { DeletionContext } from '../deletion/context.js'
 import { randomId } from './items.js'
 import type { Replica } from './replica.js'
 

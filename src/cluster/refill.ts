@@ -1,11 +1,11 @@
 // Recovers a node whose repair replaced events by stubs. If the journal still has the whole log, the node empties its
 // own log and replays the journal.
 
-import { logResolved } from '../base/conditions.js'
-import type { Integrity } from '../base/integrity.js'
-import { parseJson } from '../base/platform.js'
-import type { Info } from '../log/info.js'
-import { emptyLog, type NativeOpening, type NativeStore } from '../native/binding.js'
+import { emptyLog, type NativeOpening, type NativeStore } from '../core/addon/binding.js'
+import { logResolved } from '../core/health/conditions.js'
+import type { Info } from '../core/info.js'
+import { parseJson } from '../core/loop/platform.js'
+import type { Integrity } from '../integrity/options.js'
 import { appliedIndexIn, bootstrapEntryOf, type KeyedJournal } from './chain.js'
 import { decodeItem } from './items.js'
 

@@ -1,11 +1,12 @@
 // Removes dead nodes. Membership is only a report in the state log and no quorum depends on it, so removing a node
 // needs no agreement and cannot endanger a write.
-import { describe } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { TIMEOUTS } from '../base/timeouts.js'
-import type { StoreContext } from '../log/context.js'
-import type { StateLog } from '../log/state/state-log.js'
-import type { Effect } from '../log/writer.js'
+
+import type { Effect } from '../core/calls/writer.js'
+import type { StoreContext } from '../core/context.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
+import type { StateLog } from '../core/state/state-log.js'
 import { REMOVE_NODE } from './calls.js'
 import { type Members, REPORTS } from './members.js'
 

@@ -1,11 +1,11 @@
 // Applies journal entries to a node's copy of the store, and tracks how far it has got. Calls must not overlap.
 
-import { fromNative, hasCode } from '../base/errors.js'
-import { now, parseJson, stringifyJson, wait } from '../base/platform.js'
-import { TIMEOUTS } from '../base/timeouts.js'
-import { mayRecordConversions } from '../log/personal/read/declaration-history.js'
-import type { StateKind } from '../log/writer.js'
-import type { NativeNode } from '../native/binding.js'
+import type { NativeNode } from '../core/addon/binding.js'
+import type { StateKind } from '../core/calls/writer.js'
+import { fromNative, hasCode } from '../core/errors/errors.js'
+import { now, parseJson, stringifyJson, wait } from '../core/loop/platform.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
+import { mayRecordConversions } from '../personal/read/declaration-history.js'
 import type { Journal, JournalItem } from '../types/index.js'
 import { type NodeContext, restoredAppliedIndex } from './bootstrap.js'
 import { type AppliedIndex, type Chain, type Change, chainAt, follow } from './chain.js'

@@ -1,13 +1,14 @@
 // Sends requests to the node that holds a lease. Such requests are rare, so they and their replies travel through the
 // journal as state values, and need no connection between the nodes.
-import type { Conditions } from '../base/conditions.js'
-import { type ErrorData, fromData, toData } from '../base/error-data.js'
-import { isOutdatedDecision } from '../base/errors.js'
-import { isTemporary, longWait, Task } from '../base/loop/task.js'
-import { within } from '../base/loop/time.js'
-import { decodeRecord, encodeRecord } from '../log/state/records.js'
-import type { StateLog } from '../log/state/state-log.js'
-import type { FencingToken } from '../log/writer.js'
+
+import type { FencingToken } from '../core/calls/writer.js'
+import { type ErrorData, fromData, toData } from '../core/errors/error-data.js'
+import { isOutdatedDecision } from '../core/errors/errors.js'
+import type { Conditions } from '../core/health/conditions.js'
+import { isTemporary, longWait, Task } from '../core/loop/task.js'
+import { within } from '../core/loop/time.js'
+import { decodeRecord, encodeRecord } from '../core/state/records.js'
+import type { StateLog } from '../core/state/state-log.js'
 import { randomId } from './items.js'
 import type { LeaseManager } from './leases.js'
 

@@ -2,9 +2,9 @@
 // to the journal, and every node answers it with a report. So a cluster that nobody asks pays nothing, and a busy node
 // has as long to answer as a store's writer has.
 
-import { now, wait } from '../base/platform.js'
-import { TIMEOUTS } from '../base/timeouts.js'
-import type { StateLog } from '../log/state/state-log.js'
+import { now, wait } from '../core/loop/platform.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
+import type { StateLog } from '../core/state/state-log.js'
 import { randomId } from './items.js'
 import type { Members } from './members.js'
 import type { Replica } from './replica.js'

@@ -1,5 +1,5 @@
 // Reads a copy's position in the journal from its state log.
-import type { StateLog } from '../log/state/state-log.js'
+import type { StateLog } from '../core/state/state-log.js'
 import { type AppliedIndex, appliedIndexIn } from './chain.js'
 
 /** Returns the saved applied index, or undefined if the store is not a node. The log may be ahead of it. */

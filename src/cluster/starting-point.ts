@@ -1,11 +1,11 @@
 // Finds out whether the journal's database alone can fill an empty node.
 
-import { hasCode } from '../base/errors.js'
-import type { JournalHome } from '../base/journal-home.js'
+import { hasCode } from '../core/errors/errors.js'
 import { type Base, keysOf } from './base.js'
 import { type AppliedIndex, bootstrapEntryOf, chainAt, follow, type KeyedJournal } from './chain.js'
 import { hasEntry } from './clone-sources.js'
 import { isUnavailable } from './errors.js'
+import type { JournalHome } from './interface/journal-home.js'
 import { FIRST_ITEM } from './timeout-journal.js'
 
 /** Where an empty node starts: from a base, or without one at the beginning of a journal that has the whole history. */

@@ -3,13 +3,13 @@
 //
 // Tickets are taken only after a conflict, so uncontended commands cost nothing. While a key has tickets, all of its
 // callers take one. Safety never depends on tickets, because every append is still checked against its conditions.
-import { mayBeWritten } from '../base/errors.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { within } from '../base/loop/time.js'
-import { Waiters } from '../base/loop/waiters.js'
-import { now } from '../base/platform.js'
-import { type Contention, markOf } from '../log/contention.js'
-import type { StateLog } from '../log/state/state-log.js'
+import { mayBeWritten } from '../core/errors/errors.js'
+import { unlessAborted } from '../core/loop/abort.js'
+import { now } from '../core/loop/platform.js'
+import { within } from '../core/loop/time.js'
+import { Waiters } from '../core/loop/waiters.js'
+import type { StateLog } from '../core/state/state-log.js'
+import { type Contention, markOf } from '../folds/commands/contention.js'
 import { randomId } from './items.js'
 
 export const TICKETS = 'ticket/'

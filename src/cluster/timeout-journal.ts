@@ -1,13 +1,13 @@
 // Wraps a journal, which may be third-party code. Calls that make no progress time out, results are validated, and
 // every failure becomes ERR_JOURNAL.
 import { isUint8Array } from 'node:util/types'
-import { closed } from '../base/errors.js'
-import { callHome, homeOf, homeOver, type JournalHome } from '../base/journal-home.js'
-import { clearTimeout, now, setTimeout } from '../base/platform.js'
-import { TIMEOUTS } from '../base/timeouts.js'
+import { closed } from '../core/errors/errors.js'
+import { clearTimeout, now, setTimeout } from '../core/loop/platform.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
 import type { Journal, JournalCallOptions, JournalItem } from '../types/index.js'
 import { BatchSize } from './batch-size.js'
 import { unavailable } from './errors.js'
+import { callHome, homeOf, homeOver, type JournalHome } from './interface/journal-home.js'
 
 const CLOSING_MS = 1000
 const READ_BYTES = { first: 256 * 1024, max: 16 * 1024 * 1024 } as const

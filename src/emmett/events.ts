@@ -2,12 +2,12 @@
 
 import { isDate } from 'node:util/types'
 import { Store, uuidFrom } from '../../index.js'
-import { JSON_ENCODER, type JsonEncoderOf } from '../base/adapter-keys.js'
-import { describe, isRecord } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { isTemporal } from '../base/lost-in-json.js'
-import { parseJson } from '../base/platform.js'
+import { isTemporal } from '../core/codec/lost-in-json.js'
+import { describe, isRecord } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { parseJson } from '../core/loop/platform.js'
 import type { NewEvent, RecordedEvent } from '../types/index.js'
+import { JSON_ENCODER, type JsonEncoderOf } from './adapter-keys.js'
 import type { EmmettEvent, Stored } from './types.js'
 
 export type AnyEvent = EmmettEvent & { readonly metadata?: unknown }

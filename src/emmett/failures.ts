@@ -1,9 +1,9 @@
 // Reports the errors of processors and hooks.
 
 import type { Delivery, Store } from '../../index.js'
-import { framesOf } from '../base/describe.js'
-import { withheld } from '../base/impersonal.js'
-import { DECRYPTS, warn } from '../base/warnings.js'
+import { framesOf } from '../core/errors/describe.js'
+import { DECRYPTS, warn } from '../core/health/warnings.js'
+import { withheld } from '../personal/read/impersonal.js'
 
 /** Whether a store has keys, or an attempt has used personal data. */
 export const decrypts = (source: Store | Delivery): boolean =>

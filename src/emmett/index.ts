@@ -3,9 +3,9 @@
 // consumers.
 
 import type { Store } from '../../index.js'
-import { describe } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { boolean, optionalFunction, readFields } from '../base/validate/options.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { boolean, optionalFunction, readFields } from '../core/validate/options.js'
 import { runProcessor } from './processors.js'
 import { EmmettStreams } from './streams.js'
 import type { EmmettStore, EmmettStoreOptions, ProcessOptions } from './types.js'

@@ -1,12 +1,12 @@
 // Runs one of Emmett's reactors or projectors as a consumer.
 
 import type { Store } from '../../index.js'
-import { ON_LEAVE, STARTS_AFRESH } from '../base/adapter-keys.js'
-import { describe } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { aborted } from '../base/loop/abort.js'
-import { within } from '../base/loop/time.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { aborted } from '../core/loop/abort.js'
+import { within } from '../core/loop/time.js'
 import type { Consumer, ConsumerOptions, Delivery, RecordedEvent } from '../types/index.js'
+import { ON_LEAVE, STARTS_AFRESH } from './adapter-keys.js'
 import { ProcessorDriver } from './driver.js'
 import { type Positions, toStored } from './events.js'
 import { decrypts, warnOfFailure } from './failures.js'

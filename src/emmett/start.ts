@@ -3,9 +3,9 @@
 // A processor may keep a checkpoint of its own, and silently skips every event up to it. That checkpoint is a bare number,
 // which does not say which log it belongs to. After a move it is wrong, because an import closes the gaps in the positions.
 
-import { describe, isRecord } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { boolean, oneOf, readFields } from '../base/validate/options.js'
+import { describe, isRecord } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { boolean, oneOf, readFields } from '../core/validate/options.js'
 import type { ConsumerOptions } from '../types/index.js'
 import { nextAfter } from './driver.js'
 import type { ProcessOptions, Processor } from './types.js'

@@ -2,11 +2,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Store, type TetralogError, uuidV7 } from '../../index.js'
-import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from '../base/adapter-keys.js'
-import { describe } from '../base/describe.js'
-import { hasCode, invalidArgument, streamHistoryHidden } from '../base/errors.js'
-import { wellFormed } from '../base/validate/text.js'
+import { describe } from '../core/errors/describe.js'
+import { hasCode, invalidArgument, streamHistoryHidden } from '../core/errors/errors.js'
+import { wellFormed } from '../core/validate/text.js'
 import type { ExpectedVersion, NewEvent, Receipt, RecordedEvent } from '../types/index.js'
+import { ADMIT_EVENT, FIND_HIDDEN, type FindHidden } from './adapter-keys.js'
 import {
   type AnyEvent,
   type AnyStored,

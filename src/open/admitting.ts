@@ -1,10 +1,10 @@
 // The last step of opening a program's store: the checks of its schemas, which may need its vault. Only a program that
 // passes them records its renames.
 
-import { recordConversions } from '../features/conversions/recording.js'
-import { admitProgram } from '../features/schemas/opening.js'
-import { closeStore } from '../log/close.js'
-import type { StoreContext } from '../log/context.js'
+import { closeStore } from '../core/close.js'
+import type { StoreContext } from '../core/context.js'
+import { recordConversions } from '../schemas/conversions/recording.js'
+import { admitProgram } from '../schemas/opening.js'
 
 export async function admitted(
   opening: Promise<StoreContext>,

@@ -1,12 +1,12 @@
 // Creates the directory of a new node from a copy of another one, which is verified before it is installed.
 
-import type { Integrity } from '../base/integrity.js'
 import type { AppliedIndex } from '../cluster/chain.js'
 import { CopyError, type CopyOptions } from '../cluster/fetch-copy.js'
 import { canResume, savedIndexIn } from '../cluster/saved-index.js'
-import { closeStore } from '../log/close.js'
-import { verify } from '../log/read/verify.js'
-import { readStats } from '../log/stats.js'
+import { closeStore } from '../core/close.js'
+import type { Integrity } from '../integrity/options.js'
+import { verify } from '../integrity/verify.js'
+import { readStats } from '../stats/stats.js'
 import { openDirectory } from './embedded.js'
 import { settings } from './options.js'
 import { fillVacant, install, newStage } from './staging.js'

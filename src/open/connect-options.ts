@@ -1,10 +1,10 @@
 // Validates the arguments of Store.connect().
 
-import { describe } from '../base/describe.js'
-import { invalidArgument, wrapThrown } from '../base/errors.js'
-import { boolean, integer, optionalSignal, readFields } from '../base/validate/options.js'
-import { CREDENTIAL_KEYS, checkedAddress, checkedCredentials } from '../rpc/address.js'
-import type { Servers } from '../rpc/network-dialer.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument, wrapThrown } from '../core/errors/errors.js'
+import { boolean, integer, optionalSignal, readFields } from '../core/validate/options.js'
+import { CREDENTIAL_KEYS, checkedAddress, checkedCredentials } from '../remote/rpc/address.js'
+import type { Servers } from '../remote/rpc/network-dialer.js'
 import type { ConnectOptions } from '../types/index.js'
 import { type EngineOptions, settings } from './options.js'
 

@@ -1,6 +1,6 @@
 import type { Cluster } from '../cluster/cluster.js'
-import type { DeletionContext } from '../features/deletion/context.js'
-import type { DeclaringContext } from '../features/encryption/declaration-record.js'
+import type { DeletionContext } from '../deletion/context.js'
+import type { DeclaringContext } from '../personal/declaring/declaration-record.js'
 import type { ClusterStats } from '../types/index.js'
 
 /** The context of a store whose writer runs in this thread. */

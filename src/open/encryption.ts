@@ -1,40 +1,36 @@
 // Opens a store with the option `encryption`. Only this `Store` object gets the keys. Its threads, its engine and its
 // server never do.
 
-import { isRecord } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { checkSecret, keyRing, readSecret } from '../base/secrets.js'
-import { boolean, type Fields, readFields } from '../base/validate/options.js'
-import { suggest } from '../base/validate/suggestion.js'
-import { offerRevealing } from '../features/consumers/revealing.js'
-import { recordOwnDeclaration } from '../features/encryption/declaring.js'
-import { VaultGate } from '../features/encryption/gate.js'
-import { KeyCache } from '../features/encryption/key-cache.js'
-import { BlindIndexSearch } from '../features/encryption/search.js'
-import { inVault, refuseOwnVault, Vault } from '../features/encryption/vault.js'
-import {
-  refuseLessDurable,
-  type Survival,
-  survivalOf,
-} from '../features/encryption/vault-durability.js'
-import type { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { readBucketRecord } from '../log/bucket-record.js'
-import { closeStore } from '../log/close.js'
-import { memberPath } from '../log/codec/json.js'
-import type { StoreContext } from '../log/context.js'
-import type { DeclarationHistory } from '../log/personal/read/declaration-history.js'
+import { readBucketRecord } from '../bucket/record.js'
+import type { BucketSettings } from '../bucket/store/options.js'
+import { serveVaultUploads } from '../bucket/store/vault-uploads.js'
+import { offerRevealing } from '../consumers/revealing.js'
+import { closeStore } from '../core/close.js'
+import { memberPath } from '../core/codec/json.js'
+import type { StoreContext } from '../core/context.js'
+import { isRecord } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { unlessAborted } from '../core/loop/abort.js'
+import type { Conversion } from '../core/read/conversion.js'
+import { readHead } from '../core/read/single-events.js'
+import { boolean, type Fields, readFields } from '../core/validate/options.js'
+import { checkSecret, keyRing, readSecret } from '../core/validate/secrets.js'
+import { suggest } from '../core/validate/suggestion.js'
+import { recordOwnDeclaration } from '../personal/declaring/declaring.js'
+import type { DeclarationHistory } from '../personal/read/declaration-history.js'
 import {
   checkClearFacts,
   checkOwnDeclarations,
   type Declarations,
   fieldLists,
   withFormerNames,
-} from '../log/personal/read/declarations.js'
-import type { Conversion } from '../log/read/conversion.js'
-import { readHead } from '../log/read/single-events.js'
-import type { BucketSettings } from './bucket/options.js'
-import { serveVaultUploads } from './bucket/vault-uploads.js'
+} from '../personal/read/declarations.js'
+import { VaultGate } from '../personal/vault/gate.js'
+import { KeyCache } from '../personal/vault/key-cache.js'
+import { BlindIndexSearch } from '../personal/vault/search.js'
+import { inVault, refuseOwnVault, Vault } from '../personal/vault/vault.js'
+import { refuseLessDurable, type Survival, survivalOf } from '../personal/vault/vault-durability.js'
+import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
 
 const ARGUMENT = 'options.encryption'
 const KEYS = ['keys', 'vault', 'personal', 'clear', 'vaultIsBackedUp'] as const

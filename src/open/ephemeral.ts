@@ -2,8 +2,8 @@
 
 import { statfsSync } from 'node:fs'
 import process from 'node:process'
-import type { Conditions } from '../base/conditions.js'
-import { DURABILITY } from '../native/layouts.js'
+import { DURABILITY } from '../core/addon/layouts.js'
+import type { Conditions } from '../core/health/conditions.js'
 import type { OpenOptions } from './options.js'
 
 /** The file systems by their magic numbers in Linux. */

@@ -2,7 +2,7 @@
 
 import { open as openFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { STORE_FORMAT } from '../native/layouts.js'
+import { STORE_FORMAT } from '../core/addon/layouts.js'
 
 /** Whether opening the store for writing will upgrade its format. The engine reports a manifest that is unreadable. */
 export async function hasEarlierFormat(path: string): Promise<boolean> {

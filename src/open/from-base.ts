@@ -1,16 +1,16 @@
 // Fills the empty directory of a node from the base in its journal's database.
 
-import { fromSystem } from '../base/errors.js'
-import type { JournalHome } from '../base/journal-home.js'
-import { offAbort, onAbort } from '../base/loop/abort.js'
 import { downloadBase, PieceError, readBase } from '../cluster/base.js'
 import { retryWhileUnavailable } from '../cluster/bootstrap.js'
 import type { KeyedJournal } from '../cluster/chain.js'
 import { incompleteDatabase } from '../cluster/errors.js'
+import type { JournalHome } from '../cluster/interface/journal-home.js'
+import type { NodeSettings } from '../cluster/interface/node-settings.js'
 import { itemKeysOf } from '../cluster/item-macs.js'
 import { startingPointOf } from '../cluster/starting-point.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
-import type { NodeSettings } from '../log/node-settings.js'
+import { fromSystem } from '../core/errors/errors.js'
+import { offAbort, onAbort } from '../core/loop/abort.js'
 import type { OpenOptions } from './options.js'
 import { fillForOpening, fillVacant, install, isVacant, newStage } from './staging.js'
 

@@ -5,15 +5,16 @@
 //
 // This module supplies the directory and the vault if the program has left them out, and path.ts opens the files.
 
-import { isRecord } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { homeOf } from '../base/journal-home.js'
-import { directoryOf } from '../base/validate/directory.js'
 import { journalError, missingStore } from '../cluster/errors.js'
-import { CLUSTER_STATS } from '../log/calls.js'
-import { closeStore } from '../log/close.js'
-import type { StoreContext } from '../log/context.js'
-import type { NodeSettings } from '../log/node-settings.js'
+import { homeOf } from '../cluster/interface/journal-home.js'
+import type { NodeSettings } from '../cluster/interface/node-settings.js'
+import { CLUSTER_STATS } from '../core/calls/calls.js'
+import { closeStore } from '../core/close.js'
+import type { StoreContext } from '../core/context.js'
+import { isRecord } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { directoryOf } from '../core/validate/directory.js'
+import { openWithKeys } from '../integrity/protect.js'
 import type { StoreOptions } from '../types/index.js'
 import { admitted } from './admitting.js'
 import {
@@ -26,7 +27,6 @@ import { type ContextOf, openEncrypting } from './encryption.js'
 import { withHome } from './from-base.js'
 import { type OpenOptions, storeOptions } from './options.js'
 import { openPath } from './path.js'
-import { openWithKeys } from './protect.js'
 import { makeTemporaryDirectory } from './temporary.js'
 
 type Options = StoreOptions<unknown> | undefined

@@ -1,27 +1,27 @@
 // Validates the options of Store.open(), Store.memory() and Store.repair().
 
-import { invalidArgument } from '../base/errors.js'
-import { type CheckedIntegrity, checkIntegrity, integrityIn } from '../base/integrity.js'
+import { notOnNodes, withoutBucket } from '../bucket/store/durability.js'
+import { type BucketChoice, bucketChoice } from '../bucket/store/options.js'
+import type { NodeSettings } from '../cluster/interface/node-settings.js'
+import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
+import type { NativeOptions } from '../core/addon/binding.js'
+import { DURABILITY } from '../core/addon/layouts.js'
+import type { ProgressOptions } from '../core/addon/progress.js'
+import { durabilityNumber } from '../core/append/durability.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { type Conversion, conversionOf } from '../core/read/conversion.js'
 import {
   boolean,
   type Fields,
   integer,
   optionalSignal,
   readFields,
-} from '../base/validate/options.js'
-import { progressListener } from '../base/validate/progress.js'
-import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
-import { durabilityNumber } from '../log/append/durability.js'
-import { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { notOnNodes, withoutBucket } from '../log/bucket-durability.js'
-import type { NodeSettings } from '../log/node-settings.js'
-import { type Conversion, conversionOf } from '../log/read/conversion.js'
-import type { NativeOptions } from '../native/binding.js'
-import { DURABILITY } from '../native/layouts.js'
-import { type SimulatedTime, simulatedTimeOf } from '../native/manual-time.js'
-import type { ProgressOptions } from '../native/progress.js'
+} from '../core/validate/options.js'
+import { progressListener } from '../core/validate/progress.js'
+import { type CheckedIntegrity, checkIntegrity, integrityIn } from '../integrity/options.js'
+import { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
+import { type SimulatedTime, simulatedTimeOf } from '../testing/time/manual-time.js'
 import type { MemoryOptions, RepairOptions, StoreOptions } from '../types/index.js'
-import { type BucketChoice, bucketChoice } from './bucket/options.js'
 
 const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER

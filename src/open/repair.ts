@@ -1,16 +1,16 @@
 // Store.repair(), which works on a closed store.
 
-import { toDamage } from '../base/errors.js'
-import { type Integrity, readIntegrity } from '../base/integrity.js'
-import { unlessAborted } from '../base/loop/abort.js'
-import { parseJson } from '../base/platform.js'
-import { readBucketRecord } from '../log/bucket-record.js'
-import { explainClosing } from '../log/closing.js'
-import { type NativeObjects, repair as nativeRepair } from '../native/binding.js'
-import { type ProgressOptions, runWithProgress } from '../native/progress.js'
+import { readBucketRecord } from '../bucket/record.js'
+import { withObjects } from '../bucket/store/cold.js'
+import { bucketRefusal } from '../bucket/store/refusal.js'
+import { type NativeObjects, repair as nativeRepair } from '../core/addon/binding.js'
+import { type ProgressOptions, runWithProgress } from '../core/addon/progress.js'
+import { explainClosing } from '../core/closing.js'
+import { toDamage } from '../core/errors/errors.js'
+import { unlessAborted } from '../core/loop/abort.js'
+import { parseJson } from '../core/loop/platform.js'
+import { type Integrity, readIntegrity } from '../integrity/options.js'
 import type { LostEvents, LostValue, RepairReport } from '../types/index.js'
-import { withObjects } from './bucket/cold.js'
-import { bucketRefusal } from './bucket/refusal.js'
 import {
   type RepairRun,
   recordSalvaged,

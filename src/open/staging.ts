@@ -3,21 +3,21 @@
 import { existsSync, lstatSync, statSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../base/bounded-reads.js'
-import { refuseBuildFolder } from '../base/build-folders.js'
-import { fromNative, hasCode, invalidArgument } from '../base/errors.js'
+import { BUCKET_FILE, RESTORED_FILE } from '../bucket/record.js'
+import { COPIED } from '../cluster/copy-stream.js'
+import { lockDirectory } from '../core/addon/binding.js'
+import { fromNative, hasCode, invalidArgument } from '../core/errors/errors.js'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
+import { refuseBuildFolder } from '../core/files/build-folders.js'
 import {
   createStoreFile,
   type FileAccess,
   giveAccessTo,
   makePrivateFolder,
   storeAccessIn,
-} from '../base/file-access.js'
-import { syncFolder } from '../base/folders.js'
-import { now, pid, platform, wait } from '../base/platform.js'
-import { COPIED } from '../cluster/copy-stream.js'
-import { BUCKET_FILE, RESTORED_FILE } from '../log/bucket-record.js'
-import { lockDirectory } from '../native/binding.js'
+} from '../core/files/file-access.js'
+import { syncFolder } from '../core/files/folders.js'
+import { now, pid, platform, wait } from '../core/loop/platform.js'
 import type { OpenOptions } from './options.js'
 
 /**

@@ -4,13 +4,13 @@
 // functions verify such a head, that an event is part of it, or that a later head extends it. They need neither the
 // addon nor Node.js.
 
-import { encodingAdvice } from '../base/plain-text.js'
-import { PROOF_FORMAT, parseCount, parseHead } from '../base/signed-formats.js'
+import { encodingAdvice } from '../core/codec/plain-text.js'
 import { fromBase64, hashOf } from './bytes.js'
 import { type ProvedEvent, readExtra } from './event.js'
 import { checkConsistency, checkInclusion } from './merkle.js'
 import { openNote, restored } from './note.js'
 import { refuse } from './refusal.js'
+import { PROOF_FORMAT, parseCount, parseHead } from './signed-formats.js'
 
 export type { ProvedEvent }
 

@@ -2,9 +2,9 @@
 // descend from the root, so each step takes the last remaining hash.
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concatBytes } from '@noble/hashes/utils.js'
-import { leftSize } from '../base/signed-formats.js'
 import { isSame } from './bytes.js'
 import { refuse } from './refusal.js'
+import { leftSize } from './signed-formats.js'
 
 export interface Tree {
   readonly size: number

@@ -5,12 +5,11 @@
 // This file starts the components and shuts them down. To follow a request, read core/port.ts and then dispatcher.ts.
 
 import { isIPv6 } from 'node:net'
-import { Conditions } from '../base/conditions.js'
-import { AcceptGate } from '../base/loop/accept-gate.js'
-import type { ServeSettings } from '../open/serve-options.js'
+import { Conditions } from '../core/health/conditions.js'
 import type { Store } from '../store.js'
 import { contextOf } from '../store.js'
 import type { Serving } from '../types/serving.js'
+import { AcceptGate } from './core/accept-gate.js'
 import { Access } from './core/access.js'
 import { tlsServer } from './core/certificates.js'
 import { newToken } from './core/generated-token.js'
@@ -19,6 +18,7 @@ import { Port } from './core/port.js'
 import { SignInCode } from './core/sign-in-code.js'
 import { Tokens } from './core/tokens.js'
 import { Dispatcher, type DispatchSettings } from './dispatcher.js'
+import type { ServeSettings } from './program/options.js'
 
 /** Serves a store until `close()`, which leaves the store open. Only tests pass `limits`. */
 export async function listen(

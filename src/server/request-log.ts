@@ -1,9 +1,9 @@
 // Logs requests and refusals. A line names the route, never the URL or a header, which may have personal data or a token.
 import type { ServerHttp2Stream } from 'node:http2'
-import type { Logger } from '../base/logger.js'
-import { now } from '../base/platform.js'
+import { now } from '../core/loop/platform.js'
 import type { Caller } from './core/access.js'
 import type { ServerConnection } from './core/connection.js'
+import type { Logger } from './program/logger.js'
 
 /** The first status is that of an insufficient token. RPC has none of its own, and takes HTTP's. */
 const REFUSALS = { http: [403, 401], grpc: [7, 16], rpc: [403] }

@@ -1,11 +1,12 @@
 // A client may decide on a state that it has kept, without loading it. The engine checks such a guess against the log. This
 // file checks the rest of what a load would have shown: a corrected snapshot, and other commands that queue for the entity.
-import { guessedCorrection, UNSET } from '../log/append/guard.js'
-import { endsOf, refuseAppend } from '../log/append/packed.js'
-import type { StoreContext } from '../log/context.js'
-import { correctionNow } from '../log/state/corrections.js'
-import { eventBounds } from '../native/binding.js'
-import { EVENT } from '../native/layouts.js'
+
+import { eventBounds } from '../core/addon/binding.js'
+import { EVENT } from '../core/addon/layouts.js'
+import { guessedCorrection, UNSET } from '../core/append/guard.js'
+import { endsOf, refuseAppend } from '../core/append/packed.js'
+import type { StoreContext } from '../core/context.js'
+import { correctionNow } from '../folds/snapshots/corrections.js'
 
 /** Makes the appends of a submission conflict if their guesses cannot be confirmed without waiting. */
 export function refuseWrongGuesses(

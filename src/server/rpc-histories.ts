@@ -1,18 +1,22 @@
 // Serves the fold loads of RPC clients in one round trip: finds their snapshots, and reads the events after them. See
-// features/folds/remote-history.ts.
-import { invalidArgument } from '../base/errors.js'
-import { isThenable } from '../base/thenable.js'
-import { integer } from '../base/validate/options.js'
-import { wellFormed } from '../base/validate/text.js'
-import { type PlainLoad, REFUSE_CORRECTED, refuseCorrected } from '../features/folds/corrected.js'
-import { findStates, type SnapshotLookup } from '../features/folds/history.js'
+// folds/remote-history.ts.
+
+import { receiptFor } from '../core/append/idempotency.js'
+import type { StoreContext } from '../core/context.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { isThenable } from '../core/loop/thenable.js'
+import { checkFacts, checkStoredFilters } from '../core/read/filter.js'
+import { integer } from '../core/validate/options.js'
+import { wellFormed } from '../core/validate/text.js'
+import { type PlainLoad, REFUSE_CORRECTED, refuseCorrected } from '../folds/corrected.js'
+import { findStates, type SnapshotLookup } from '../folds/history.js'
 import {
   type Bounds,
   combinationsOf,
   EntityInput,
   type FoldInput,
   MatchInput,
-} from '../features/folds/input.js'
+} from '../folds/input.js'
 import {
   CONTENDED,
   HISTORIES,
@@ -21,15 +25,12 @@ import {
   MAX_HISTORIES,
   type PackedHistory,
   type SentStamp,
-} from '../features/folds/remote-history.js'
-import { readStamp, stampNow } from '../features/snapshots/stamps.js'
-import { receiptFor } from '../log/append/idempotency.js'
-import type { StoreContext } from '../log/context.js'
-import { checkFacts, checkStoredFilters } from '../log/read/filter.js'
-import type { EngineBytes } from '../rpc/messages.js'
-import type { OpenReads } from '../rpc/open-reads.js'
-import type { ReadingRow } from '../rpc/reading-calls.js'
-import { groupBudget, ResponseBuffer } from '../rpc/response-buffer.js'
+} from '../folds/remote-history.js'
+import { readStamp, stampNow } from '../folds/snapshots/stamps.js'
+import type { EngineBytes } from '../remote/rpc/messages.js'
+import type { OpenReads } from '../remote/rpc/open-reads.js'
+import type { ReadingRow } from '../remote/rpc/reading-calls.js'
+import { groupBudget, ResponseBuffer } from '../remote/rpc/response-buffer.js'
 import type { EventType } from '../types/index.js'
 
 /** A fold has a state with decrypted payloads, and one without. */

@@ -1,11 +1,11 @@
 // Adds what a server knows of the vault to the writer's report, for a client that has not opened the vault.
 
 import type { MessagePort } from 'node:worker_threads'
-import { TIMEOUTS } from '../base/timeouts.js'
-import { orUnknown } from '../features/problems/problems.js'
-import { type ProblemsRequest, WRITER_PROBLEMS } from '../log/calls.js'
-import type { Writer } from '../log/writer.js'
-import { askProblems } from '../open/vault-port.js'
+import { type ProblemsRequest, WRITER_PROBLEMS } from '../core/calls/calls.js'
+import type { Writer } from '../core/calls/writer.js'
+import { TIMEOUTS } from '../core/loop/timeouts.js'
+import { orUnknown } from '../problems/problems.js'
+import { askProblems } from './program/vault-port.js'
 
 export function withVaultProblems(writer: Writer, vaultPort: MessagePort | undefined): Writer {
   const call: Writer['call'] = (declared, args, options) => {

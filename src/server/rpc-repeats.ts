@@ -1,15 +1,15 @@
 // Recognises the retries of RPC clients whose payloads the server's schemas have changed. A client cannot do that,
 // because it does not know what was filled in.
 
-import { endsOf } from '../log/append/packed.js'
-import { eventsOf, unpack } from '../log/append/packed-events.js'
-import type { PayloadSchemas } from '../log/append/payload-schemas.js'
-import { duplicateOutcome, hasError, Outcomes } from '../log/append/receipt.js'
-import { sentEventOf } from '../log/append/repeated-payload.js'
-import { isIdConflict, Repeats } from '../log/append/repeats.js'
-import { readAppended } from '../log/read/by-position.js'
-import type { Session } from '../log/read/session.js'
-import { eventBounds } from '../native/binding.js'
+import { eventBounds } from '../core/addon/binding.js'
+import { endsOf } from '../core/append/packed.js'
+import { eventsOf, unpack } from '../core/append/packed-events.js'
+import { duplicateOutcome, hasError, Outcomes } from '../core/append/receipt.js'
+import { sentEventOf } from '../core/append/repeated-payload.js'
+import { isIdConflict, Repeats } from '../core/append/repeats.js'
+import { readAppended } from '../core/read/by-position.js'
+import type { Session } from '../core/read/session.js'
+import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
 
 /** `given` is a submission as the client has sent it, and `validated` the same with the outputs of the schemas. */
 export function withRepeats(

@@ -1,12 +1,12 @@
 // Supervises the sockets of RPC clients: acknowledges their uploads, keeps them within the memory budget, and closes dead ones.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
-import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../base/loop/memory-budget.js'
-import { clearInterval, setInterval } from '../base/platform.js'
-import type { Channel } from '../rpc/channel.js'
-import type { RpcConnection } from '../rpc/connection.js'
-import { encode, KIND } from '../rpc/messages.js'
-import type { Share } from '../rpc/share.js'
+import { clearInterval, setInterval } from '../core/loop/platform.js'
+import type { Channel } from '../remote/rpc/channel.js'
+import type { RpcConnection } from '../remote/rpc/connection.js'
+import { type MemoryBudget, Reservation, SMALL_CALL_BYTES } from '../remote/rpc/memory-budget.js'
+import { encode, KIND } from '../remote/rpc/messages.js'
+import type { Share } from '../remote/rpc/share.js'
 
 const TICK_MS = 200
 /** Pings keep proxies from ending an idle connection. */

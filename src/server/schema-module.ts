@@ -1,18 +1,18 @@
 // Loads the module with a server's schemas.
 import process from 'node:process'
 import { pathToFileURL } from 'node:url'
-import { describe, framesOf, messageOf } from '../base/describe.js'
-import { invalidArgument, withArgumentNamed } from '../base/errors.js'
-import { within } from '../base/loop/time.js'
-import { warn } from '../base/warnings.js'
-import { PayloadSchemas } from '../log/append/payload-schemas.js'
+import { describe, framesOf, messageOf } from '../core/errors/describe.js'
+import { invalidArgument, withArgumentNamed } from '../core/errors/errors.js'
+import { warn } from '../core/health/warnings.js'
+import { within } from '../core/loop/time.js'
+import { conversionOf } from '../core/read/conversion.js'
+import { checkRenames } from '../core/read/renames.js'
 import {
   checkClearFacts,
   checkOwnDeclarations,
   type Declarations,
-} from '../log/personal/read/declarations.js'
-import { conversionOf } from '../log/read/conversion.js'
-import { checkRenames } from '../log/read/renames.js'
+} from '../personal/read/declarations.js'
+import { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
 
 const LOADING_MS = 30_000
 

@@ -3,13 +3,13 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
-import { Conditions } from '../base/conditions.js'
-import { AcceptGate } from '../base/loop/accept-gate.js'
-import type { ServeSettings } from '../open/serve-options.js'
+import { Conditions } from '../core/health/conditions.js'
+import { AcceptGate } from './core/accept-gate.js'
 import { tlsServer } from './core/certificates.js'
 import { LIMITS } from './core/limits.js'
 import { Port, type Responder } from './core/port.js'
 import { HttpError, refuseSocket } from './core/problem.js'
+import type { ServeSettings } from './program/options.js'
 
 const LIVE = {
   status: 200,

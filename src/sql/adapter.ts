@@ -1,8 +1,8 @@
 // Runs transactions through a program's own adapter, which may be wrong in ways that a driver is not.
-import { messageOf } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { Mutex } from '../base/loop/mutex.js'
-import type { Steps } from '../base/projection-target.js'
+import { messageOf } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { Mutex } from '../core/loop/mutex.js'
+import type { Steps } from './statements/target.js'
 import { drive, type SqlDriver } from './steps.js'
 
 /**

@@ -1,8 +1,14 @@
 // The table in which a database keeps the checkpoints of its projections. Unless the database is known to be
 // PostgreSQL, the statements use only basic SQL.
-import { messageOf } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { randomUUID } from '../base/platform.js'
+import { messageOf } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { randomUUID } from '../core/loop/platform.js'
+import { NO_TRANSACTION } from './adapter.js'
+import { nextTurn } from './interceptor.js'
+import { type Location, locate, signedWith, TABLE } from './location.js'
+import { misuse } from './misuse.js'
+import { isOutage } from './outages.js'
+import { Program } from './program.js'
 import type {
   ExpectedTargetState,
   ProgramFault,
@@ -11,13 +17,7 @@ import type {
   StoredTargetState,
   TargetState,
   TransactionWork,
-} from '../base/projection-target.js'
-import { NO_TRANSACTION } from './adapter.js'
-import { nextTurn } from './interceptor.js'
-import { type Location, locate, signedWith, TABLE } from './location.js'
-import { misuse } from './misuse.js'
-import { isOutage } from './outages.js'
-import { Program } from './program.js'
+} from './statements/target.js'
 import { drive, type Row, rowsOf, type SqlDriver, select, write } from './steps.js'
 
 const COLUMNS = `(

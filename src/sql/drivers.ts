@@ -1,12 +1,12 @@
 // Runs transactions with each kind of database that `projectInto()` accepts. No driver is imported: each is recognised
 // by its methods.
 
-import { describe } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { Mutex } from '../base/loop/mutex.js'
-import type { Steps } from '../base/projection-target.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { Mutex } from '../core/loop/mutex.js'
 import { adapterDriver, type SqlAdapter } from './adapter.js'
 import { isOutage } from './outages.js'
+import type { Steps } from './statements/target.js'
 import type { SqlDriver } from './steps.js'
 import { drive, type Row } from './steps.js'
 

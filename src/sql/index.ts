@@ -2,9 +2,8 @@
 // statements. The projection itself runs inside the store, in `features/external-projections/`.
 
 import type { Store } from '../../index.js'
-import { describe } from '../base/describe.js'
-import { invalidArgument } from '../base/errors.js'
-import { type OpenTarget, PROJECT_INTO } from '../base/projection-target.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
 import type {
   AnyEvents,
   EventType,
@@ -20,6 +19,7 @@ import type {
 import type { SqlAdapter } from './adapter.js'
 import { CheckpointTable } from './checkpoint-table.js'
 import { driverFor, type PostgresPool, type SqliteDatabase } from './drivers.js'
+import { type OpenTarget, PROJECT_INTO } from './statements/target.js'
 
 export type { SqlFailure, SqlProjection, SqlProjectionOptions } from '../types/index.js'
 export type { SqlAdapter }

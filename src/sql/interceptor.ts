@@ -1,14 +1,14 @@
 // Keeps the statements of `reset` and `apply` inside their transaction. docs/internals/sql.md explains the rules.
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { coded } from '../base/errors.js'
-import { setImmediate } from '../base/platform.js'
-import type { ProgramFault } from '../base/projection-target.js'
-import type { DriverMethod } from '../base/sql/guarded-client.js'
-import { hasThenable, isPlainPromise, isUnsent, RETURNED_UNSENT } from '../base/sql/results.js'
-import { TransactionControl } from '../base/sql/transaction-control.js'
-import { isThenable } from '../base/thenable.js'
+import { coded } from '../core/errors/errors.js'
+import { setImmediate } from '../core/loop/platform.js'
+import { isThenable } from '../core/loop/thenable.js'
 import { misuse } from './misuse.js'
 import { type Gate, intercepted, isPostgresClient } from './proxies.js'
+import type { DriverMethod } from './statements/guarded-client.js'
+import { hasThenable, isPlainPromise, isUnsent, RETURNED_UNSENT } from './statements/results.js'
+import type { ProgramFault } from './statements/target.js'
+import { TransactionControl } from './statements/transaction-control.js'
 import type { SqlDriver } from './steps.js'
 
 const LATE =

@@ -1,6 +1,7 @@
 // Decides which checkpoint table a projection uses. In PostgreSQL, each schema on the search path can have one.
-import { digestOf } from '../base/projection-target.js'
+
 import { isOutage } from './outages.js'
+import { digestOf } from './statements/target.js'
 import type { SqlDriver } from './steps.js'
 import { type Row, select } from './steps.js'
 

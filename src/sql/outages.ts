@@ -1,5 +1,5 @@
 // Lists the errors which mean that a database is down or busy. Every other error is the program's.
-import { messageOf } from '../base/describe.js'
+import { messageOf } from '../core/errors/describe.js'
 
 /** The SQLSTATE codes for a lost connection, a shutdown, a failover, exhausted resources and lock conflicts. */
 const STATE = /^(?:0800[013467]|4000[13]|40P01|53[0-3]00|57P0[1-5]|25006|25P03|55P03)$/

@@ -1,11 +1,7 @@
 // Runs the program's part of each transaction, under an interceptor.
-import type {
-  ProgramFault,
-  Steps,
-  Transaction,
-  TransactionWork,
-} from '../base/projection-target.js'
+
 import { Interceptor, type InterceptorOwner, type TransactionInfo } from './interceptor.js'
+import type { ProgramFault, Steps, Transaction, TransactionWork } from './statements/target.js'
 import type { SqlDriver } from './steps.js'
 
 const SAVEPOINT = 'SAVEPOINT tetralog_event'

@@ -1,11 +1,15 @@
 // Wraps a connection, and the statements and query builders that come from it, so that every call passes an interceptor.
-import { isTemporal } from '../base/lost-in-json.js'
-import { type DriverMethod, guardedClient, type StatementGate } from '../base/sql/guarded-client.js'
-import { isPlainPromise } from '../base/sql/results.js'
-import { controlIn } from '../base/sql/transaction-control.js'
-import { isDateValue } from '../base/validate/clock.js'
+import { isTemporal } from '../core/codec/lost-in-json.js'
+import { isDateValue } from '../core/validate/clock.js'
 import type { PostgresClient, SqliteDatabase } from './drivers.js'
 import { misuse } from './misuse.js'
+import {
+  type DriverMethod,
+  guardedClient,
+  type StatementGate,
+} from './statements/guarded-client.js'
+import { isPlainPromise } from './statements/results.js'
+import { controlIn } from './statements/transaction-control.js'
 
 export interface Gate extends StatementGate {
   /** The writes that a query builder has begun to build, and has not run. */

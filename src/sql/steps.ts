@@ -1,7 +1,7 @@
 // Transactions are written as generators, which a driver runs.
-import { invalidArgument } from '../base/errors.js'
-import type { Steps } from '../base/projection-target.js'
-import { isThenable } from '../base/thenable.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { isThenable } from '../core/loop/thenable.js'
+import type { Steps } from './statements/target.js'
 
 export type Row = Readonly<Record<string, unknown>>
 

@@ -1,10 +1,10 @@
 import { deepStrictEqual } from 'node:assert'
 import { isDeepStrictEqual } from 'node:util'
 import { isMap, isSet } from 'node:util/types'
-import { kindOf } from '../base/contents.js'
-import { isRecord } from '../base/describe.js'
-import { isTemporal } from '../base/lost-in-json.js'
-import { isPlainDate } from '../base/plain-date.js'
+import { kindOf } from '../core/codec/contents.js'
+import { isTemporal } from '../core/codec/lost-in-json.js'
+import { isPlainDate } from '../core/codec/plain-date.js'
+import { isRecord } from '../core/errors/describe.js'
 
 /**
  * Like `deepStrictEqual()`, except that a date of fake timers equals a real one with the same time, and that Temporal

@@ -5,8 +5,8 @@ import { type AssertPredicate, fail, rejects } from 'node:assert'
 import { isDeepStrictEqual } from 'node:util'
 import { isDate } from 'node:util/types'
 import { manualTime, Store } from '../../index.js'
-import { invalidArgument } from '../base/errors.js'
-import { ERASURE_TAG, isIndexTag } from '../base/index-tags.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { ERASURE_TAG, isIndexTag } from '../personal/codec/index-tags.js'
 import type {
   AnyEvents,
   DeclarationOf,

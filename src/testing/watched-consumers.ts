@@ -3,8 +3,8 @@
 
 import { fail } from 'node:assert'
 import type { Store } from '../../index.js'
-import { isRecord } from '../base/describe.js'
-import { isRetryLater } from '../base/handler-errors.js'
+import { isRetryLater } from '../consumers/handler-errors.js'
+import { isRecord } from '../core/errors/describe.js'
 import type {
   Consumer,
   ConsumerOptions,

@@ -1,13 +1,14 @@
 // Replaces binding.mjs: the real engine, with its calls under the scheduler.
-import { failedOutcomes } from '../../../src/log/append/receipt.js'
+
 import type {
   NativeLock,
   NativeNode,
   NativeOpenOptions,
   NativeStatePage,
   NativeStore,
-} from '../../../src/native/addon.js'
-import { APPEND } from '../../../src/native/layouts.js'
+} from '../../../src/core/addon/addon.js'
+import { APPEND } from '../../../src/core/addon/layouts.js'
+import { failedOutcomes } from '../../../src/core/append/receipt.js'
 import { chance, pick } from '../random.js'
 import {
   fail,

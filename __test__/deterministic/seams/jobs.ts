@@ -1,7 +1,7 @@
 // Turns the engine's work into steps. An asynchronous call has two: in one it runs alone, and in a later one its result
 // is delivered. A call that waits for the journal stays blocked on a thread of its own in between.
 import { createRequire } from 'node:module'
-import type { Addon } from '../../../src/native/addon.js'
+import type { Addon } from '../../../src/core/addon/addon.js'
 import { hooks, Lane, latency, type Process, schedule, sim, wallTime } from '../scheduler.js'
 import { settle } from './threads.js'
 

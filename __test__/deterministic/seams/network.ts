@@ -1,7 +1,7 @@
-// Replaces src/rpc/web-socket-client.ts. Each message is a step of its receiver, in the order of its connection.
-import { fromData, unreachable } from '../../../src/base/error-data.js'
-import type { Transport } from '../../../src/rpc/channel.js'
-import { type OpenTransport, SILENT } from '../../../src/rpc/dialer.js'
+// Replaces src/remote/rpc/web-socket-client.ts. Each message is a step of its receiver, in the order of its connection.
+import { fromData, unreachable } from '../../../src/core/errors/error-data.js'
+import type { Transport } from '../../../src/remote/rpc/channel.js'
+import { type OpenTransport, SILENT } from '../../../src/remote/rpc/dialer.js'
 import { spread } from '../random.js'
 import { hooks, Lane, latency, note, type Process, schedule, sim } from '../scheduler.js'
 

@@ -1,4 +1,4 @@
-// Replaces src/base/platform.ts.
+// Replaces src/core/loop/platform.ts.
 import { pick, random } from '../random.js'
 import { hooks, Lane, remark, type Step, schedule, sim, sleep, wallTime } from '../scheduler.js'
 

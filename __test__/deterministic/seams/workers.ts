@@ -1,7 +1,7 @@
-// Replaces src/open/threads.ts. A bucket's thread is a process of its own, which dies with its parent.
+// Replaces src/threads/starting.ts. A bucket's thread is a process of its own, which dies with its parent.
 import { EventEmitter } from 'node:events'
 import type { BucketLocation } from '../../../src/bucket/location.js'
-import { BucketService } from '../../../src/open/bucket/service.js'
+import { BucketService } from '../../../src/bucket/store/service.js'
 import { Lane, latency, Process, schedule, sim } from '../scheduler.js'
 
 /** A real set would keep killed processes in memory, because their threads never report an exit. */

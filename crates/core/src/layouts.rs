@@ -4,7 +4,7 @@
 //! length (u32) and its UTF-8. `BYTES` is the size of a part, and the other constants of that part are offsets
 //! in it; its fields are u32 unless their comment says otherwise.
 //!
-//! `src/native/layouts.ts` is made from this file: `TETRALOG_WRITE_LAYOUTS=1 cargo test -p tetralog-core --lib layouts`.
+//! `src/core/addon/layouts.ts` is made from this file: `TETRALOG_WRITE_LAYOUTS=1 cargo test -p tetralog-core --lib layouts`.
 #![expect(missing_docs, reason = "the name and the comment of its layout explain most fields")]
 
 /// The number of the protocol between the processes of a store. They work together only if they have the same one.
@@ -451,7 +451,7 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "it is a file of the project, not of a store")]
     fn typescript_has_the_same_layouts() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/native/layouts.ts");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/core/addon/layouts.ts");
         if std::env::var_os("TETRALOG_WRITE_LAYOUTS").is_some() {
             std::fs::write(path, typescript()).unwrap();
         }

@@ -8,7 +8,7 @@ use tetralog_core::{
 
 use crate::argument::name_of;
 
-/// Converts an engine error to a JavaScript error whose message is JSON. `src/base/errors.ts` turns that into a
+/// Converts an engine error to a JavaScript error whose message is JSON. `src/core/errors/errors.ts` turns that into a
 /// `TetralogError`.
 pub fn to_js(error: &Error) -> napi::Error {
     napi::Error::from_reason(error_json(error).to_string())

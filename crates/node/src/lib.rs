@@ -3,7 +3,7 @@
 //! of work (see `work.rs`). It contains no domain rules. Events cross the boundary as packed bytes, and errors
 //! and reports as JSON. The TypeScript code in `src/` builds the public API on top.
 //!
-//! Every item marked `#[napi]` is declared in `src/native/addon.ts`, with its doc comment. After changing one,
+//! Every item marked `#[napi]` is declared in `src/core/addon/addon.ts`, with its doc comment. After changing one,
 //! run `node scripts/addon-types.mjs`. That script explains how Rust types map to TypeScript.
 
 #[cfg(target_os = "linux")]

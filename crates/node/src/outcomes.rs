@@ -7,7 +7,7 @@ use tetralog_core::{Error, Outcome, Receipt};
 use crate::convert::error_json;
 use crate::store::to_u64;
 
-/// Packs outcomes one after another, for `src/log/append/append-queue.ts`.
+/// Packs outcomes one after another, for `src/core/append/append-queue.ts`.
 pub fn pack_outcomes(outcomes: &[(u32, Outcome)]) -> Vec<u8> {
     let mut out = Vec::with_capacity(outcomes.len() * outcome::EACH_VERSION);
     for (sequence, outcome) in outcomes {

@@ -1,4 +1,4 @@
-//! Reads events from their packed batches, as `src/log/read/batch.ts` does.
+//! Reads events from their packed batches, as `src/core/read/batch.ts` does.
 //!
 //! `Batch::events`, which the engine offers to Rust, copies every field and looks up every string
 //! again. That takes ten times as long in a scan, and the package never calls it.

@@ -1,7 +1,7 @@
 // Limits concurrent file system calls. They run in Node's thread pool, whose four threads the whole process shares. A
 // hanging network share must not occupy them all, or the store's reads would hang too.
-import { unlessAborted } from '../../base/loop/abort.js'
-import { perProcess } from '../../base/platform.js'
+import { unlessAborted } from '../../core/loop/abort.js'
+import { perProcess } from '../../core/loop/platform.js'
 
 const MAX_RUNNING = 2
 

@@ -16,10 +16,15 @@ import {
   unlink,
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { messageOf } from '../../base/describe.js'
-import { type FileAccess, giveAccess, makeFolder, privateAccessIn } from '../../base/file-access.js'
-import { syncData, syncFile } from '../../base/file-sync.js'
-import { platform, randomBytes } from '../../base/platform.js'
+import { messageOf } from '../../core/errors/describe.js'
+import {
+  type FileAccess,
+  giveAccess,
+  makeFolder,
+  privateAccessIn,
+} from '../../core/files/file-access.js'
+import { syncData, syncFile } from '../../core/files/file-sync.js'
+import { platform, randomBytes } from '../../core/loop/platform.js'
 import type { Backend, BackendCall } from './backend.js'
 import type { PageVisitor, ReadExtent } from './bucket.js'
 import { FileCalls } from './file-calls.js'

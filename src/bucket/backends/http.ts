@@ -2,9 +2,9 @@
 import http, { type ClientRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import type { TLSSocket } from 'node:tls'
-import { messageOf } from '../../base/describe.js'
-import { within } from '../../base/loop/time.js'
-import { now } from '../../base/platform.js'
+import { messageOf } from '../../core/errors/describe.js'
+import { now } from '../../core/loop/platform.js'
+import { within } from '../../core/loop/time.js'
 import type { ByteRange, ReadExtent } from './bucket.js'
 import { ObjectTooLarge, Refusal, type RequestAttempt } from './retries.js'
 

@@ -2,10 +2,10 @@
 // gets extra time according to its size. Its results are validated, because a wrong one could look like an empty
 // bucket.
 import { pathToFileURL } from 'node:url'
-import { messageOf } from '../../base/describe.js'
-import { within } from '../../base/loop/time.js'
-import { TIMEOUTS } from '../../base/timeouts.js'
-import { isUint8 } from '../../base/validate/bytes.js'
+import { messageOf } from '../../core/errors/describe.js'
+import { within } from '../../core/loop/time.js'
+import { TIMEOUTS } from '../../core/loop/timeouts.js'
+import { isUint8 } from '../../core/validate/bytes.js'
 import type { BucketBackend } from '../../types/index.js'
 import type { Backend, BackendCall } from './backend.js'
 import type { PageVisitor, ReadExtent } from './bucket.js'

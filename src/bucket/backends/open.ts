@@ -1,8 +1,8 @@
 // Opens a bucket of any kind, and adds what all kinds share: key validation, retries, cancellation and error messages.
-import { messageOf } from '../../base/describe.js'
-import { bucketError } from '../../base/errors.js'
-import { offAbort, onAbort, unlessAborted } from '../../base/loop/abort.js'
-import { printable } from '../../base/printable.js'
+import { messageOf } from '../../core/errors/describe.js'
+import { bucketError } from '../../core/errors/errors.js'
+import { printable } from '../../core/errors/printable.js'
+import { offAbort, onAbort, unlessAborted } from '../../core/loop/abort.js'
 import type { BucketLocation } from '../location.js'
 import type { Backend, BackendCall } from './backend.js'
 import type { Bucket, PageVisitor, ReadExtent } from './bucket.js'

@@ -4,9 +4,9 @@
 // An attempt continues for as long as its bytes are moving. New attempts may start only for a limited time after one
 // has got further than all earlier ones. Otherwise a server that fails at the end of every upload would be retried for
 // ever.
-import { offAbort, onAbort } from '../../base/loop/abort.js'
-import { backoffMs, jittered } from '../../base/loop/task.js'
-import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../base/platform.js'
+import { offAbort, onAbort } from '../../core/loop/abort.js'
+import { clearInterval, clearTimeout, setInterval, setTimeout } from '../../core/loop/platform.js'
+import { backoffMs, jittered } from '../../core/loop/task.js'
 
 /** A failure that a retry cannot fix. Its message says what happened and what to do. */
 export class Refusal extends Error {}

@@ -1,7 +1,7 @@
 // A bucket on S3 or a compatible server. It uses four requests: PutObject, GetObject, ListObjects and DeleteObject.
 import { createHash } from 'node:crypto'
 import aws4 from 'aws4'
-import { dateNow, now, setImmediate } from '../../base/platform.js'
+import { dateNow, now, setImmediate } from '../../core/loop/platform.js'
 import type { S3Location } from '../location.js'
 import type { Backend, BackendCall } from './backend.js'
 import {

@@ -1,7 +1,7 @@
 // `tetralog browse` lets an operator explore a store without composing filters. The browser is a stack of views (entities,
 // events, one event): Enter pushes a view, and Esc pops it. This file has the stack and the key bindings.
 
-import { printable } from '../../base/printable.js'
+import { printable } from '../../core/errors/printable.js'
 import type { Store } from '../../store.js'
 import { cut } from '../text.js'
 import { Entities } from './entities.js'

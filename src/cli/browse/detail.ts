@@ -1,8 +1,8 @@
 // The detail view of one event.
 
-import { printable } from '../../base/printable.js'
-import { indented } from '../../features/transfer/json-text.js'
-import { writeLine } from '../../features/transfer/ndjson.js'
+import { printable } from '../../core/errors/printable.js'
+import { indented } from '../../transfer/json-text.js'
+import { writeLine } from '../../transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { wrap } from '../text.js'
 import type { BrowserPage } from './view.js'

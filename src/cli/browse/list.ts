@@ -1,5 +1,5 @@
 // A list that loads its items as the user scrolls.
-import { Mutex } from '../../base/loop/mutex.js'
+import { Mutex } from '../../core/loop/mutex.js'
 import { aligned, type Cell } from '../table.js'
 
 /** The number of items that are loaded at a time. */

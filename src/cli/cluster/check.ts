@@ -2,8 +2,6 @@
 // truncated or rewritten can be consistent in itself, so the check follows its hash chain and also compares it with the nodes
 // and backups that the operator names. It writes nothing.
 import { crc32 } from 'node:zlib'
-import { hasCode } from '../../base/errors.js'
-import { wait } from '../../base/platform.js'
 import {
   type AppliedIndex,
   type BootstrapEntry,
@@ -22,6 +20,8 @@ import {
 import { isMacFault } from '../../cluster/item-macs.js'
 import { decodeItem, hashOf } from '../../cluster/items.js'
 import { FIRST_ITEM } from '../../cluster/timeout-journal.js'
+import { hasCode } from '../../core/errors/errors.js'
+import { wait } from '../../core/loop/platform.js'
 import type { Journal, JournalItem, Progress } from '../../types/index.js'
 
 /** How many reads in a row may be empty although the journal has more entries, as happens with a lagging replica. */

@@ -1,4 +1,4 @@
-import { parseExact } from '../../log/codec/exact-numbers.js'
+import { parseExact } from '../../core/codec/exact-numbers.js'
 import type { NewEvent } from '../../types/index.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { jsonOf, timeOf } from '../filters.js'

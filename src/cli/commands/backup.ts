@@ -1,5 +1,5 @@
-import { directoryOf } from '../../base/validate/directory.js'
-import { NOTE_BACKUP, SAVED_INDEX } from '../../log/calls.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../../core/calls/calls.js'
+import { directoryOf } from '../../core/validate/directory.js'
 import { backUpWithVault } from '../../open/default-vault.js'
 import { contextOf } from '../../store.js'
 import { BUCKET } from '../buckets.js'

@@ -1,4 +1,4 @@
-import { isServerUrl } from '../../rpc/address.js'
+import { isServerUrl } from '../../remote/rpc/address.js'
 import { command, FAILED, UsageError } from '../command.js'
 import { FORMAT, formatOf } from '../filters.js'
 import { APPENDED_STORE, isStore, withAppender } from '../stores.js'

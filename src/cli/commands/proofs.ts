@@ -1,5 +1,5 @@
-import { trustedHead } from '../../base/integrity.js'
-import { parseCount } from '../../base/signed-formats.js'
+import { trustedHead } from '../../integrity/options.js'
+import { parseCount } from '../../proof/signed-formats.js'
 import type { Store } from '../../store.js'
 import { command, type Invocation, UsageError } from '../command.js'
 import { readSince, SIGNER, SINCE } from '../keys.js'

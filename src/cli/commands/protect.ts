@@ -1,5 +1,5 @@
-import { generateKey } from '../../base/secrets.js'
-import { generateSigner } from '../../base/signer.js'
+import { generateKey } from '../../core/validate/secrets.js'
+import { generateSigner } from '../../integrity/signer.js'
 import { Store } from '../../store.js'
 import { command, OUTPUT, UsageError } from '../command.js'
 import { withFlag } from '../flag-names.js'

@@ -1,4 +1,4 @@
-import { TetralogError } from '../../base/errors.js'
+import { TetralogError } from '../../core/errors/errors.js'
 import { restorePoints } from '../../open/bucket/restore.js'
 import { Store } from '../../store.js'
 import type { RestorePoint } from '../../types/index.js'

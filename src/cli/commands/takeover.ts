@@ -1,6 +1,6 @@
-import { readBucketRecord } from '../../log/bucket-record.js'
+import { readBucketRecord } from '../../bucket/record.js'
+import { bucketSettings } from '../../bucket/store/options.js'
 import { takeOverPrefix } from '../../open/bucket/inspection.js'
-import { bucketSettings } from '../../open/bucket/options.js'
 import { contextOf } from '../../store.js'
 import { BUCKET } from '../buckets.js'
 import { savedIndexOf } from '../cluster/status.js'

@@ -1,5 +1,5 @@
-import { PERMISSIONS } from '../../base/permissions.js'
-import { randomUUID, stringifyJson } from '../../base/platform.js'
+import { randomUUID, stringifyJson } from '../../core/loop/platform.js'
+import { PERMISSIONS } from '../../core/permissions.js'
 import { checkClaim } from '../../server/core/claim.js'
 import { readKeptToken } from '../../server/core/generated-token.js'
 import { hidePath, secretsIn } from '../../server/core/signing-keys.js'

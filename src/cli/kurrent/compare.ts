@@ -1,8 +1,8 @@
 // Compares a stream in the store with the same stream at the source, as a client would see it before and after the migration.
-import { NIL_UUID } from '../../log/codec/uuid.js'
-import { createdNs } from '../../server/kurrent/events.js'
-import { END, textOf } from '../../server/kurrent/messages/shared.js'
-import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
+import { NIL_UUID } from '../../core/codec/uuid.js'
+import { createdNs } from '../../kurrent/events.js'
+import { END, textOf } from '../../kurrent/messages/shared.js'
+import { KurrentStreamState } from '../../kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { counted } from '../terminal.js'

@@ -1,15 +1,15 @@
 // Converts an event of a KurrentDB server into an event for the store.
-import { clock } from '../../log/codec/clock.js'
-import { uuidFrom } from '../../log/codec/uuid.js'
-import { NS_PER_TICK, newEventOf } from '../../server/kurrent/events.js'
-import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shared.js'
+import { clock } from '../../core/codec/clock.js'
+import { uuidFrom } from '../../core/codec/uuid.js'
+import { NS_PER_TICK, newEventOf } from '../../kurrent/events.js'
+import { type EventRecord, propertyOf } from '../../kurrent/messages/shared.js'
 import {
   baseOf,
   isMetastream,
   isStreamName,
   metastreamOf,
   TOMBSTONE_TYPE,
-} from '../../server/kurrent/names.js'
+} from '../../kurrent/names.js'
 import type { NewEvent } from '../../types/index.js'
 
 /** Old servers use this revision for a tombstone, newer ones 2^63 − 1. */

@@ -1,10 +1,11 @@
 // Collects the warnings of an import: features of the source that Tetralog lacks, and events that could not be copied
 // unchanged.
+
+import { type EventRecord, propertyOf } from '../../kurrent/messages/shared.js'
+import { objectIn } from '../../kurrent/metadata.js'
+import { baseOf, isMetastream, POLICY_STREAMS } from '../../kurrent/names.js'
+import { accessRuleIn } from '../../kurrent/write/acls.js'
 import { NO_BYTES } from '../../server/grpc/protobuf.js'
-import { type EventRecord, propertyOf } from '../../server/kurrent/messages/shared.js'
-import { objectIn } from '../../server/kurrent/metadata.js'
-import { baseOf, isMetastream, POLICY_STREAMS } from '../../server/kurrent/names.js'
-import { accessRuleIn } from '../../server/kurrent/write/acls.js'
 import { grouped } from '../terminal.js'
 
 const MAX_NAMED = 20

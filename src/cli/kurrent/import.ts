@@ -3,16 +3,11 @@
 // a client sees in a stream, so it then compares the doubtful streams with the source.
 //
 // source.ts is the gRPC client, target.ts writes to the store, and compare.ts compares one stream.
-import { unlessAborted } from '../../base/loop/abort.js'
-import { wait } from '../../base/platform.js'
-import {
-  END,
-  type EventRecord,
-  type Position,
-  textOf,
-} from '../../server/kurrent/messages/shared.js'
-import type { KurrentReadOptions } from '../../server/kurrent/messages/streams.js'
-import { limitsIn } from '../../server/kurrent/metadata.js'
+import { unlessAborted } from '../../core/loop/abort.js'
+import { wait } from '../../core/loop/platform.js'
+import { END, type EventRecord, type Position, textOf } from '../../kurrent/messages/shared.js'
+import type { KurrentReadOptions } from '../../kurrent/messages/streams.js'
+import { limitsIn } from '../../kurrent/metadata.js'
 import {
   baseOf,
   isMetastream,
@@ -20,8 +15,8 @@ import {
   metastreamOf,
   POLICY_STREAMS,
   quoted,
-} from '../../server/kurrent/names.js'
-import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
+} from '../../kurrent/names.js'
+import { KurrentStreamState } from '../../kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { EntityInfo } from '../../types/index.js'
 import { counted, type Terminal } from '../terminal.js'

@@ -1,12 +1,7 @@
 // Deletes the events that the metadata of KurrentDB's streams hides. Metastreams stay, so revisions and tombstones do too.
-import { isReserved } from '../../log/append/reserved.js'
-import {
-  baseOf,
-  isMetastream,
-  isStreamName,
-  METASTREAM_PREFIX,
-} from '../../server/kurrent/names.js'
-import { KurrentStreamState } from '../../server/kurrent/stream-state.js'
+import { isReserved } from '../../core/append/reserved.js'
+import { baseOf, isMetastream, isStreamName, METASTREAM_PREFIX } from '../../kurrent/names.js'
+import { KurrentStreamState } from '../../kurrent/stream-state.js'
 import type { Store } from '../../store.js'
 import type { Filter } from '../../types/index.js'
 

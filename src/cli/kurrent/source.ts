@@ -7,18 +7,18 @@ import {
   type SecureClientSessionOptions,
 } from 'node:http2'
 import { unescape as decoded } from 'node:querystring'
-import { readTextFile } from '../../base/bounded-reads.js'
-import { plainText } from '../../base/plain-text.js'
-import { Frames } from '../../server/grpc/frames.js'
-import { Empty, message, string } from '../../server/grpc/schema.js'
-import { GrpcError, STATUS } from '../../server/grpc/status.js'
-import { InfoResponse, ListRequest } from '../../server/kurrent/messages/groups.js'
-import { END, type EventRecord } from '../../server/kurrent/messages/shared.js'
+import { plainText } from '../../core/codec/plain-text.js'
+import { readTextFile } from '../../core/files/bounded-reads.js'
+import { InfoResponse, ListRequest } from '../../kurrent/messages/groups.js'
+import { END, type EventRecord } from '../../kurrent/messages/shared.js'
 import {
   type KurrentReadOptions,
   ReadRequest,
   ReadResponse,
-} from '../../server/kurrent/messages/streams.js'
+} from '../../kurrent/messages/streams.js'
+import { Frames } from '../../server/grpc/frames.js'
+import { Empty, message, string } from '../../server/grpc/schema.js'
+import { GrpcError, STATUS } from '../../server/grpc/status.js'
 import { UsageError } from '../command.js'
 
 const CONNECTION_STRING =

@@ -1,10 +1,11 @@
 // Writes the events of a KurrentDB server into a store, each at its revision. Writing an event again changes nothing.
-import { TetralogError } from '../../base/errors.js'
-import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
-import { inKurrentTerms } from '../../server/kurrent/errors.js'
-import { isTombstone } from '../../server/kurrent/events.js'
-import { type EventRecord, textOf } from '../../server/kurrent/messages/shared.js'
-import { isMetastream, quoted } from '../../server/kurrent/names.js'
+
+import { NIL_UUID, uuidFrom } from '../../core/codec/uuid.js'
+import { TetralogError } from '../../core/errors/errors.js'
+import { inKurrentTerms } from '../../kurrent/errors.js'
+import { isTombstone } from '../../kurrent/events.js'
+import { type EventRecord, textOf } from '../../kurrent/messages/shared.js'
+import { isMetastream, quoted } from '../../kurrent/names.js'
 import type { Store } from '../../store.js'
 import type { NewEvent } from '../../types/index.js'
 import { type CopiedEvent, copyOf, derivedId } from './copy.js'

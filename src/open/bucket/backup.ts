@@ -2,42 +2,42 @@
 // that it never blocks the program. This module is the writer's side: it keeps that thread running, maintains the
 // file BUCKET, and reports problems. Its neighbours use such threads for cold reads, restores and repairs.
 
-import { logLeftBehind } from '../../base/conditions.js'
-import { type ErrorData, toData } from '../../base/error-data.js'
-import { bucketReason, isBucketConflict } from '../../base/errors.js'
-import { unlessAborted } from '../../base/loop/abort.js'
-import { FOREVER_MS } from '../../base/loop/alive.js'
-import { Mutex } from '../../base/loop/mutex.js'
-import { Task } from '../../base/loop/task.js'
-import { within } from '../../base/loop/time.js'
-import { dateNow, stringifyJson } from '../../base/platform.js'
 import type { RecordedSettings } from '../../bucket/format.js'
 import { PROBLEM_CAUSES } from '../../bucket/problems.js'
-import { settingsAfter } from '../../bucket/recorded-settings.js'
-import { firstStatus, type UploadStatus } from '../../bucket/status.js'
-import type { Purge } from '../../bucket/tenure.js'
-import type {
-  BucketBackup,
-  OutstandingPurge,
-  PurgingCompaction,
-  UploadStats,
-} from '../../log/bucket-backup.js'
 import {
   type BucketRecord,
   readBucketRecord,
   withPurge,
   writeBucketRecord,
-} from '../../log/bucket-record.js'
-import { closeStore } from '../../log/close.js'
-import { removalMark } from '../../log/removal-mark.js'
-import { restorePointsExpiry } from '../../log/restore-points.js'
+} from '../../bucket/record.js'
+import { settingsAfter } from '../../bucket/recorded-settings.js'
+import { removalMark } from '../../bucket/removal-mark.js'
+import { restorePointsExpiry } from '../../bucket/restore-points.js'
+import { firstStatus, type UploadStatus } from '../../bucket/status.js'
+import type {
+  BucketBackup,
+  OutstandingPurge,
+  PurgingCompaction,
+  UploadStats,
+} from '../../bucket/store/interface.js'
+import { type BucketSettings, settingsIn } from '../../bucket/store/options.js'
+import type { UploadSettings } from '../../bucket/store/service.js'
+import { type BucketWorker, startBucketThread } from '../../bucket/store/worker.js'
+import type { Purge } from '../../bucket/tenure.js'
+import { closeStore } from '../../core/close.js'
+import { type ErrorData, toData } from '../../core/errors/error-data.js'
+import { bucketReason, isBucketConflict } from '../../core/errors/errors.js'
+import { logLeftBehind } from '../../core/health/conditions.js'
+import { unlessAborted } from '../../core/loop/abort.js'
+import { FOREVER_MS } from '../../core/loop/alive.js'
+import { Mutex } from '../../core/loop/mutex.js'
+import { dateNow, stringifyJson } from '../../core/loop/platform.js'
+import { Task } from '../../core/loop/task.js'
+import { within } from '../../core/loop/time.js'
 import type { BucketReason } from '../../types/index.js'
 import type { EmbeddedContext } from '../context.js'
 import { removeLeftoverStage } from '../staging.js'
 import { claimOf } from './claim.js'
-import { type BucketSettings, settingsIn } from './options.js'
-import type { UploadSettings } from './service.js'
-import { type BucketWorker, startBucketThread } from './worker.js'
 
 /** Starts the backup of a writable store, and then its retention rules. Closes the store if either fails. */
 export async function beginBackup(

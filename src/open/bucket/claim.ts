@@ -2,13 +2,13 @@
 import { existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { hostname } from '../../base/platform.js'
 import type { PrefixClaim } from '../../bucket/admission.js'
 import type { Holder } from '../../bucket/lease.js'
+import { type BucketRecord, RESTORED_FILE } from '../../bucket/record.js'
 import { hashOf } from '../../cluster/items.js'
 import { directoryIdOf } from '../../cluster/node-id.js'
-import { type BucketRecord, RESTORED_FILE } from '../../log/bucket-record.js'
-import { bootId } from '../../native/binding.js'
+import { bootId } from '../../core/addon/binding.js'
+import { hostname } from '../../core/loop/platform.js'
 import { WRITER_FILE } from '../staging.js'
 
 export async function leaseHolderOf(path: string): Promise<Holder> {

@@ -1,10 +1,10 @@
 // What `tetralog verify` and `tetralog takeover` do with the bucket of a store that is open for reading.
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bucketError, fromSystem } from '../../base/errors.js'
 import type { BucketLocation } from '../../bucket/location.js'
-import { coldSegmentsIn, readBucketRecord } from '../../log/bucket-record.js'
-import type { StoreContext } from '../../log/context.js'
+import { coldSegmentsIn, readBucketRecord } from '../../bucket/record.js'
+import type { StoreContext } from '../../core/context.js'
+import { bucketError, fromSystem } from '../../core/errors/errors.js'
 import type { RestorePoint } from '../../types/index.js'
 import { claimOf } from './claim.js'
 import { publicPoint, type RestoreControls, withThread } from './restore.js'

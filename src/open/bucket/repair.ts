@@ -2,8 +2,6 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { ErrorData } from '../../base/error-data.js'
-import { bucketError, fromSystem, hasCode } from '../../base/errors.js'
 import type { FileSelection } from '../../bucket/download.js'
 import type { BucketLocation } from '../../bucket/location.js'
 import {
@@ -11,9 +9,11 @@ import {
   hasColdSegments,
   readBucketRecord,
   writeBucketRecord,
-} from '../../log/bucket-record.js'
-import type { SegmentCopies } from '../../native/binding.js'
-import type { ProgressOptions } from '../../native/progress.js'
+} from '../../bucket/record.js'
+import type { SegmentCopies } from '../../core/addon/binding.js'
+import type { ProgressOptions } from '../../core/addon/progress.js'
+import type { ErrorData } from '../../core/errors/error-data.js'
+import { bucketError, fromSystem, hasCode } from '../../core/errors/errors.js'
 import type { RepairReport, RepairStep } from '../../types/index.js'
 import { fetchSegments } from './restore.js'
 

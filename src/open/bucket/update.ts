@@ -3,24 +3,24 @@
 
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { logResolved } from '../../base/conditions.js'
-import { bucketReason, fromNative, fromSystem, hasCode } from '../../base/errors.js'
-import { now, wait } from '../../base/platform.js'
-import { laterSettings } from '../../bucket/recorded-settings.js'
 import {
   type BucketRecord,
   coldSegmentsIn,
   readBucketRecord,
   writeBucketRecord,
-} from '../../log/bucket-record.js'
-import { closeStore } from '../../log/close.js'
-import { lockDirectory } from '../../native/binding.js'
+} from '../../bucket/record.js'
+import { laterSettings } from '../../bucket/recorded-settings.js'
+import { type BucketSettings, settingsIn } from '../../bucket/store/options.js'
+import { lockDirectory } from '../../core/addon/binding.js'
+import { closeStore } from '../../core/close.js'
+import { bucketReason, fromNative, fromSystem, hasCode } from '../../core/errors/errors.js'
+import { logResolved } from '../../core/health/conditions.js'
+import { now, wait } from '../../core/loop/platform.js'
+import { announceOpening, readDiscoveryFile } from '../../remote/shared/discovery-file.js'
 import { openDirectory } from '../embedded.js'
 import { type OpenOptions, settings } from '../options.js'
-import { announceOpening, readDiscoveryFile } from '../shared/discovery-file.js'
 import { isReplaceable, isVacant, replaceStore } from '../staging.js'
 import { claimOf } from './claim.js'
-import { type BucketSettings, settingsIn } from './options.js'
 import { type RestoreJob, withThread } from './restore.js'
 
 const LOCK_POLL_MS = 50

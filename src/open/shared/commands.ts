@@ -6,9 +6,13 @@ import {
   setTimeout,
   type Weak,
   weakRef,
-} from '../../base/platform.js'
+} from '../../core/loop/platform.js'
+import {
+  type ListenOptions,
+  listenLocally,
+  type RpcListener,
+} from '../../remote/shared/listener.js'
 import type { EmbeddedContext } from '../context.js'
-import { type ListenOptions, listenLocally, type RpcListener } from './listener.js'
 
 /** The listener starts this long after opening, so that it slows down neither the opening nor a short-lived program. */
 const DELAY_MS = 200

@@ -2,18 +2,18 @@
 // Several processes start one at the same time, so it loads little code until it has the lock.
 
 import { workerData } from 'node:worker_threads'
-import { type ErrorData, toData } from '../../base/error-data.js'
-import { hasCode } from '../../base/errors.js'
-import { wait } from '../../base/platform.js'
+import { openFiles } from '../../bucket/store/cold.js'
 import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
-import { commitLoneAppends } from '../../log/append/lone-appends.js'
-import type { NativeStore } from '../../native/binding.js'
-import { runWithProgress } from '../../native/progress.js'
+import type { NativeStore } from '../../core/addon/binding.js'
+import { runWithProgress } from '../../core/addon/progress.js'
+import { type ErrorData, toData } from '../../core/errors/error-data.js'
+import { hasCode } from '../../core/errors/errors.js'
+import { wait } from '../../core/loop/platform.js'
+import { commitLoneAppends } from '../../remote/lone-appends.js'
+import { announceOpening } from '../../remote/shared/discovery-file.js'
+import type { WritingOptions } from '../../remote/shared/writing-options.js'
+import { end, endRequested, parent, quickCommitMs } from '../../threads/parent-thread.js'
 import type { OpenProgress } from '../../types/index.js'
-import { openFiles } from '../bucket/cold.js'
-import { end, endRequested, parent, quickCommitMs } from '../parent-thread.js'
-import { announceOpening } from './discovery-file.js'
-import type { WritingOptions } from './writing-options.js'
 
 export interface WriterThreadData {
   readonly directory: string

@@ -1,13 +1,13 @@
 // What the writer's thread does once it holds the lock of a shared directory.
 
-import { systemTime } from '../../base/loop/time.js'
-import { startChecks } from '../../features/problems/checks.js'
-import { closeStore } from '../../log/close.js'
-import { attach, type NativeStore } from '../../native/binding.js'
+import { attach, type NativeStore } from '../../core/addon/binding.js'
+import { closeStore } from '../../core/close.js'
+import { systemTime } from '../../core/loop/time.js'
+import { startChecks } from '../../problems/checks.js'
+import { listenLocally } from '../../remote/shared/listener.js'
+import type { WritingOptions } from '../../remote/shared/writing-options.js'
 import { beginBackup } from '../bucket/backup.js'
 import { becomeNode, openOwn } from '../embedded.js'
-import { listenLocally } from './listener.js'
-import type { WritingOptions } from './writing-options.js'
 
 /** The longest that the final upload may delay the next writer, which uploads whatever remains. */
 const HANDOVER_MS = 2000

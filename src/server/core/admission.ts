@@ -1,8 +1,9 @@
 // Tracks the calls in progress, keeps them within the server's limits, and ends them when their tokens expire or are revoked.
-import { hasRoom } from '../../base/loop/memory-budget.js'
-import { PERMISSIONS, type Permission } from '../../base/permissions.js'
-import { clearTimeout, dateNow, setTimeout } from '../../base/platform.js'
-import { Share } from '../../rpc/share.js'
+
+import { clearTimeout, dateNow, setTimeout } from '../../core/loop/platform.js'
+import { PERMISSIONS, type Permission } from '../../core/permissions.js'
+import { hasRoom } from '../../remote/rpc/memory-budget.js'
+import { Share } from '../../remote/rpc/share.js'
 import { type Access, type Caller, type Credentials, EXPIRED } from './access.js'
 import type { ServerConnection } from './connection.js'
 import type { Limits } from './limits.js'

@@ -1,6 +1,6 @@
 // Sends long responses at the pace of their readers. When a reader stalls, the read from the store is abandoned, which frees
 // its memory. Once the reader continues, a new read resumes after the last item that was sent.
-import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { clearTimeout, setTimeout } from '../../core/loop/platform.js'
 
 /** Waits for a write, and resolves with false if the reader stalls instead. */
 export type IsTaken = (written: Promise<void>) => Promise<boolean>

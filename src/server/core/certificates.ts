@@ -2,10 +2,10 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createServer, type Server } from 'node:tls'
-import type { Conditions } from '../../base/conditions.js'
-import { invalidArgument } from '../../base/errors.js'
-import { clearInterval, dateNow, setInterval } from '../../base/platform.js'
-import type { ServeSettings } from '../../open/serve-options.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import type { Conditions } from '../../core/health/conditions.js'
+import { clearInterval, dateNow, setInterval } from '../../core/loop/platform.js'
+import type { ServeSettings } from '../program/options.js'
 import { fileProblem, readTexts, watchTexts } from './watched-files.js'
 
 /** Returns a TLS server whose handshakes always use the current files, and a function that stops watching them. */

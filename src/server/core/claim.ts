@@ -1,10 +1,10 @@
 // Reads the claim `tetralog` of a signed token, which grants a permission for certain events, or for all.
-import { isRecord } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { PERMISSIONS, type Permission } from '../../base/permissions.js'
-import { parseJson } from '../../base/platform.js'
-import { boolean, oneOf, readFields } from '../../base/validate/options.js'
-import { checkPatterns, checkScopePatterns } from '../../log/read/filter.js'
+import { isRecord } from '../../core/errors/describe.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { parseJson } from '../../core/loop/platform.js'
+import { PERMISSIONS, type Permission } from '../../core/permissions.js'
+import { checkPatterns, checkScopePatterns } from '../../core/read/filter.js'
+import { boolean, oneOf, readFields } from '../../core/validate/options.js'
 import { Restriction } from './restriction.js'
 
 export interface Claim {

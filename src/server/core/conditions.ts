@@ -1,14 +1,15 @@
 // The writer checks the conditions of an append while all other appends wait, so one costly condition could stall every client.
 // The server therefore evaluates such a condition first as an ordinary read, charged to its caller, and advances the
 // condition's `after` to where that search ended. The writer then checks only the events that arrived since.
-import { fromData } from '../../base/error-data.js'
-import { now } from '../../base/platform.js'
-import { endsOf, hasConditions, refuseAppend, viewOf } from '../../log/append/packed.js'
-import { eventRequest } from '../../log/read/event-request.js'
-import { Cursor } from '../../log/read/reading.js'
-import type { Session } from '../../log/read/session.js'
-import { allSpec, packedQuerySpec } from '../../log/read/spec.js'
-import type { CostlyCondition } from '../../native/binding.js'
+
+import type { CostlyCondition } from '../../core/addon/binding.js'
+import { endsOf, hasConditions, refuseAppend, viewOf } from '../../core/append/packed.js'
+import { fromData } from '../../core/errors/error-data.js'
+import { now } from '../../core/loop/platform.js'
+import { eventRequest } from '../../core/read/event-request.js'
+import { Cursor } from '../../core/read/reading.js'
+import type { Session } from '../../core/read/session.js'
+import { allSpec, packedQuerySpec } from '../../core/read/spec.js'
 import { RestrictedSession } from './restricted-session.js'
 
 /** An append with up to this many searching filters is admitted however long the log is. */

@@ -1,7 +1,7 @@
 // Tracks the calls on one connection, and closes the connection when it has been idle for too long.
 import type { ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
-import { clearTimeout, setTimeout } from '../../base/platform.js'
+import { clearTimeout, setTimeout } from '../../core/loop/platform.js'
 import type { Limits } from './limits.js'
 import { HttpError, refuseSocket } from './problem.js'
 

@@ -1,11 +1,11 @@
 // The `admin` token that a server generates, and the file in the store's directory that keeps it across restarts.
 import { link, lstat, open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readFileAtMost } from '../../base/bounded-reads.js'
-import { syncFile } from '../../base/file-sync.js'
-import { syncFolder } from '../../base/folders.js'
-import { randomBytes, randomUUID } from '../../base/platform.js'
-import { writersOf } from '../../open/shared/discovery-file.js'
+import { readFileAtMost } from '../../core/files/bounded-reads.js'
+import { syncFile } from '../../core/files/file-sync.js'
+import { syncFolder } from '../../core/files/folders.js'
+import { randomBytes, randomUUID } from '../../core/loop/platform.js'
+import { writersOf } from '../../remote/shared/discovery-file.js'
 
 const TOKEN_BYTES = 24
 const GENERATED = /^[\da-f]{48}$/

@@ -3,9 +3,9 @@
 
 import { closeSync, openSync } from 'node:fs'
 import { devNull } from 'node:os'
-import type { Conditions } from '../../base/conditions.js'
-import { Task } from '../../base/loop/task.js'
-import { TIMEOUTS } from '../../base/timeouts.js'
+import type { Conditions } from '../../core/health/conditions.js'
+import { Task } from '../../core/loop/task.js'
+import { TIMEOUTS } from '../../core/loop/timeouts.js'
 
 const PROBLEM = {
   code: 'SERVER_FAILING',

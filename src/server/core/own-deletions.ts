@@ -1,9 +1,9 @@
 // The deletion epoch that a client with a limited token sees. The store's real epoch would reveal how often other tenants
 // delete.
 
-import { randomInt } from '../../base/platform.js'
-import type { Session } from '../../log/read/session.js'
-import { MIN_LIMITED_EPOCH } from '../../rpc/seen.js'
+import { randomInt } from '../../core/loop/platform.js'
+import type { Session } from '../../core/read/session.js'
+import { MIN_LIMITED_EPOCH } from '../../remote/rpc/seen.js'
 import type { Restriction } from './restriction.js'
 
 export class OwnDeletions {

@@ -1,9 +1,9 @@
 // Converts errors into HTTP responses with problem details (RFC 9457).
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
-import { type ErrorCode, TetralogError, withArgumentNamed } from '../../base/errors.js'
-import { setTimeout, stringifyJson } from '../../base/platform.js'
-import { warn } from '../../base/warnings.js'
+import { type ErrorCode, TetralogError, withArgumentNamed } from '../../core/errors/errors.js'
+import { warn } from '../../core/health/warnings.js'
+import { setTimeout, stringifyJson } from '../../core/loop/platform.js'
 
 /** The codes of the library, and those that only HTTP has. */
 type Code =

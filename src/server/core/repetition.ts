@@ -1,17 +1,17 @@
 // Checks whether an append that the store reports as a duplicate really has the same events. The store compares only
 // their ids, facts and payloads, and under an idempotency key nothing.
 
-import { TetralogError } from '../../base/errors.js'
-import { jsonLine } from '../../features/transfer/format.js'
-import { withoutSpaces } from '../../features/transfer/json-text.js'
-import { isSamePayload, runSteps, sentEventOf } from '../../log/append/repeated-payload.js'
-import { comparerOf } from '../../log/append/repeats.js'
-import { JsonText } from '../../log/codec/json.js'
-import { NIL_UUID, uuidFrom } from '../../log/codec/uuid.js'
-import { isEnvelopeType } from '../../log/personal/codec/envelope.js'
-import { storedBytes, storedFields } from '../../log/read/event.js'
-import { PAYLOAD_KIND } from '../../native/layouts.js'
+import { PAYLOAD_KIND } from '../../core/addon/layouts.js'
+import { isSamePayload, runSteps, sentEventOf } from '../../core/append/repeated-payload.js'
+import { comparerOf } from '../../core/append/repeats.js'
+import { JsonText } from '../../core/codec/json.js'
+import { NIL_UUID, uuidFrom } from '../../core/codec/uuid.js'
+import { TetralogError } from '../../core/errors/errors.js'
+import { storedBytes, storedFields } from '../../core/read/event.js'
+import { isEnvelopeType } from '../../personal/codec/envelope.js'
 import { contextOf, type Store } from '../../store.js'
+import { jsonLine } from '../../transfer/format.js'
+import { withoutSpaces } from '../../transfer/json-text.js'
 import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { outputsOf } from './schema-outputs.js'
 

@@ -1,6 +1,13 @@
 // The store as a limited token sees it. Every protocol uses it in place of the whole store. It attaches the token's restriction
 // to reads and appends, where the engine enforces it, and denies every call that is not explicitly allowed.
-import { describe } from '../../base/describe.js'
+
+import { APPEND, APPEND_FLAG } from '../../core/addon/layouts.js'
+import { AppendQueue } from '../../core/append/append-queue.js'
+import { type AppendSettings, endsOf, hasFlag, viewOf } from '../../core/append/packed.js'
+import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../core/calls/calls.js'
+import type { Writer } from '../../core/calls/writer.js'
+import type { StoreContext } from '../../core/context.js'
+import { describe } from '../../core/errors/describe.js'
 import {
   bucketError,
   bucketReason,
@@ -9,10 +16,22 @@ import {
   hasCode,
   invalidArgument,
   overloaded,
-} from '../../base/errors.js'
-import type { Permission } from '../../base/permissions.js'
-import { type Weak, weakRef } from '../../base/platform.js'
-import { withAuthor } from '../../features/deletion/authors.js'
+} from '../../core/errors/errors.js'
+import { StoreInfo } from '../../core/info.js'
+import { type Weak, weakRef } from '../../core/loop/platform.js'
+import type { Permission } from '../../core/permissions.js'
+import { checkStoredFilters } from '../../core/read/filter.js'
+import { StateLog } from '../../core/state/state-log.js'
+import { overRpc } from '../../core/state/values.js'
+import { withAuthor } from '../../deletion/authors.js'
+import { MAY_OWN_PURGED, REFUSE_LOST_STATE } from '../../folds/calls.js'
+import { OwnContention } from '../../folds/commands/contention.js'
+import { REFUSE_CORRECTED, refuseCorrectedIn } from '../../folds/corrected.js'
+import { type Need, NOTE_NEED } from '../../folds/needs.js'
+import { newContext } from '../../open/embedded.js'
+import { DEFAULT_IN_FLIGHT_BYTES } from '../../open/remote.js'
+import { appendSettingsOf } from '../../open/shared/open.js'
+import { ENCRYPT_DROPPED } from '../../personal/declaring/calls.js'
 import {
   BIND_VAULT,
   type Binding,
@@ -21,26 +40,8 @@ import {
   MAX_CHECKED,
   type PlannedErasure,
   READ_BINDING,
-} from '../../features/encryption/calls.js'
-import { ENCRYPT_DROPPED } from '../../features/encryption/declaration-calls.js'
-import { MAY_OWN_PURGED, REFUSE_LOST_STATE } from '../../features/folds/calls.js'
-import { REFUSE_CORRECTED, refuseCorrectedIn } from '../../features/folds/corrected.js'
-import { AppendQueue } from '../../log/append/append-queue.js'
-import { type AppendSettings, endsOf, hasFlag, viewOf } from '../../log/append/packed.js'
-import { APPEND_CALL, CATCH_UP, CONFIRM, JOIN_LOCK, LOCK, SYNC } from '../../log/calls.js'
-import { OwnContention } from '../../log/contention.js'
-import type { StoreContext } from '../../log/context.js'
-import { StoreInfo } from '../../log/info.js'
-import { type Need, NOTE_NEED } from '../../log/needs.js'
-import { checkStoredFilters } from '../../log/read/filter.js'
-import { StateLog } from '../../log/state/state-log.js'
-import { overRpc } from '../../log/state/values.js'
-import type { Writer } from '../../log/writer.js'
-import { APPEND, APPEND_FLAG } from '../../native/layouts.js'
-import { newContext } from '../../open/embedded.js'
-import { DEFAULT_IN_FLIGHT_BYTES } from '../../open/remote.js'
-import { appendSettingsOf } from '../../open/shared/open.js'
-import { RemoteAppends } from '../../rpc/remote-appends.js'
+} from '../../personal/vault/calls.js'
+import { RemoteAppends } from '../../remote/rpc/remote-appends.js'
 import { contextOf, type Store, storeOf } from '../../store.js'
 import { RestrictedSession } from './restricted-session.js'
 import type { Restriction } from './restriction.js'

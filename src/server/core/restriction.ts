@@ -2,12 +2,12 @@
 // crates/core/src/filter/restriction.rs.
 
 import { hash } from 'node:crypto'
-import { fromNative } from '../../base/errors.js'
-import { Packer } from '../../log/codec/packer.js'
-import type { CheckedFilter } from '../../log/read/checked-filter.js'
-import { writeRestriction } from '../../log/read/filter-packer.js'
-import { admits, isExact, mayOverlap } from '../../log/read/patterns.js'
-import { canonicalLimits, isEntityWithin } from '../../native/binding.js'
+import { canonicalLimits, isEntityWithin } from '../../core/addon/binding.js'
+import { Packer } from '../../core/codec/packer.js'
+import { fromNative } from '../../core/errors/errors.js'
+import type { CheckedFilter } from '../../core/read/checked-filter.js'
+import { writeRestriction } from '../../core/read/filter-packer.js'
+import { admits, isExact, mayOverlap } from '../../core/read/patterns.js'
 
 const packer = new Packer()
 

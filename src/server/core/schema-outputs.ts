@@ -1,6 +1,6 @@
 // Runs payloads through their schemas without packing or appending them.
-import { packingBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
-import type { PayloadSchemas, UncheckedEvent } from '../../log/append/payload-schemas.js'
+import { packingBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
+import type { PayloadSchemas, UncheckedEvent } from '../../schemas/payloads/payload-schemas.js'
 
 /** Returns the payload to store for each event, or rejects like an append of them. */
 export async function outputsOf(

@@ -5,14 +5,14 @@
 // `reads: 'local'` then reads its own copy instead, unless the caller proves that it has seen more, with a position or with the
 // session token of an earlier response.
 
-import { describe } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { aborted } from '../../base/loop/abort.js'
-import { within } from '../../base/loop/time.js'
-import { clearInterval, setInterval } from '../../base/platform.js'
 import { staleCopy } from '../../cluster/errors.js'
-import { CLUSTER_STATS } from '../../log/calls.js'
-import type { StoreContext } from '../../log/context.js'
+import { CLUSTER_STATS } from '../../core/calls/calls.js'
+import type { StoreContext } from '../../core/context.js'
+import { describe } from '../../core/errors/describe.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { aborted } from '../../core/loop/abort.js'
+import { clearInterval, setInterval } from '../../core/loop/platform.js'
+import { within } from '../../core/loop/time.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import type { NodeProblem } from '../../types/index.js'

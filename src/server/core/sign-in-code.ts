@@ -1,6 +1,6 @@
 // The one-time code in a server's sign-in link. Links end up in logs and in a browser's history, so they never hold a token.
 import { hash } from 'node:crypto'
-import { dateNow, randomBytes } from '../../base/platform.js'
+import { dateNow, randomBytes } from '../../core/loop/platform.js'
 
 export class SignInCode {
   readonly text = randomBytes(16).toString('hex')

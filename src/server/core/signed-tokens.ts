@@ -9,10 +9,10 @@ import {
   type JWTVerifyGetKey,
   jwtVerify,
 } from 'jose'
-import type { Conditions } from '../../base/conditions.js'
-import { describe } from '../../base/describe.js'
-import { stringifyJson } from '../../base/platform.js'
-import { isKeySetUrl, type JwtSettings } from '../../open/serve-options.js'
+import { describe } from '../../core/errors/describe.js'
+import type { Conditions } from '../../core/health/conditions.js'
+import { stringifyJson } from '../../core/loop/platform.js'
+import { isKeySetUrl, type JwtSettings } from '../program/options.js'
 import { CLAIM, type Claim, claimIn, requiredClaimIn } from './claim.js'
 import type { Limits } from './limits.js'
 import { HttpError } from './problem.js'

@@ -1,6 +1,6 @@
 // Detects clients that stall while sending a request. A request may take any length of time as long as bytes keep arriving.
 import type { Socket } from 'node:net'
-import { setInterval } from '../../base/platform.js'
+import { setInterval } from '../../core/loop/platform.js'
 import type { Limits } from './limits.js'
 
 export type SendLimits = Pick<Limits, 'sendMs' | 'sendBytes'>

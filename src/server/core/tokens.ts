@@ -1,9 +1,9 @@
 // Static tokens: those in the token file, the generated token, and the token that cluster nodes share.
 
 import { hash } from 'node:crypto'
-import type { Conditions } from '../../base/conditions.js'
-import { invalidArgument } from '../../base/errors.js'
-import { PERMISSIONS, type Permission } from '../../base/permissions.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import type { Conditions } from '../../core/health/conditions.js'
+import { PERMISSIONS, type Permission } from '../../core/permissions.js'
 import { newToken } from './generated-token.js'
 import { comparableId, idsIn } from './revocations.js'
 import { fileProblem, readTexts, watchTexts } from './watched-files.js'

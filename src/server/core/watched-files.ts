@@ -1,11 +1,11 @@
 // Reloads files when they change. It polls and compares their contents, because change notifications and modification times are
 // unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
-import { readTextFile } from '../../base/bounded-reads.js'
-import type { Conditions } from '../../base/conditions.js'
-import { fromSystem, hasCode } from '../../base/errors.js'
-import { Task } from '../../base/loop/task.js'
-import { plainText } from '../../base/plain-text.js'
+import { plainText } from '../../core/codec/plain-text.js'
+import { fromSystem, hasCode } from '../../core/errors/errors.js'
+import { readTextFile } from '../../core/files/bounded-reads.js'
+import type { Conditions } from '../../core/health/conditions.js'
+import { Task } from '../../core/loop/task.js'
 import type { ErrorDetails } from '../../types/errors.js'
 import type { Problem } from '../../types/index.js'
 

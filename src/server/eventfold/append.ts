@@ -1,8 +1,8 @@
 // EventfoldDB's Append call.
 
-import { TetralogError } from '../../base/errors.js'
-import { JsonText } from '../../log/codec/json.js'
-import { hasJson, knownAsJson } from '../../log/codec/unreadable.js'
+import { JsonText } from '../../core/codec/json.js'
+import { hasJson, knownAsJson } from '../../core/codec/unreadable.js'
+import { TetralogError } from '../../core/errors/errors.js'
 import type { Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { appendByIds, indexOfUnsetId } from '../core/repetition.js'

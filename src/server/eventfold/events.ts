@@ -1,6 +1,6 @@
 // Encodes stored events as EventfoldDB's RecordedEvent message.
-import { bareEvent, storedBytes } from '../../log/read/event.js'
-import { renamedPayload } from '../../log/read/served-payload.js'
+import { bareEvent, storedBytes } from '../../core/read/event.js'
+import { renamedPayload } from '../../transfer/served-payload.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { delimitedSize, type ProtoWriter, uint64Size } from '../grpc/protobuf.js'
 import { UUID_LENGTH } from './uuids.js'

@@ -1,8 +1,8 @@
 // The calls SubscribeAll and SubscribeStream. They never end with the status OK, because clients would then resubscribe without
 // a pause.
 
-import { closed } from '../../base/errors.js'
-import { isAtEnd } from '../../log/subscribe/subscription.js'
+import { closed } from '../../core/errors/errors.js'
+import { isAtEnd } from '../../core/subscribe/subscription.js'
 import type { Store } from '../../store.js'
 import type { Filter, RecordedEvent } from '../../types/index.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'

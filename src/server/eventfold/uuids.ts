@@ -1,5 +1,5 @@
 // UUIDs, which name streams and events.
-import { describe } from '../../base/describe.js'
+import { describe } from '../../core/errors/describe.js'
 import { GrpcError } from '../grpc/status.js'
 
 export const UUID_LENGTH = 36

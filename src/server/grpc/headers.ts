@@ -1,6 +1,6 @@
 // Reads the content type, compression and timeout from the headers of a call.
 import type { IncomingHttpHeaders } from 'node:http2'
-import { describe } from '../../base/describe.js'
+import { describe } from '../../core/errors/describe.js'
 import { GrpcError } from './status.js'
 
 const CONTENT_TYPE = /^application\/grpc(?:\+proto)?\s*(?:;|$)/i

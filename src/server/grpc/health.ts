@@ -1,7 +1,7 @@
 // The service grpc.health.v1.Health.
 
-import { describe } from '../../base/describe.js'
-import { pause } from '../../base/platform.js'
+import { describe } from '../../core/errors/describe.js'
+import { pause } from '../../core/loop/platform.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import { troubleOf } from '../core/readiness.js'

@@ -1,4 +1,4 @@
-import type { Permission } from '../../base/permissions.js'
+import type { Permission } from '../../core/permissions.js'
 import type { Store } from '../../store.js'
 import type { GrpcExchange } from './exchange.js'
 

@@ -1,7 +1,7 @@
 // The wire format of Protocol Buffers.
 
 import { isUtf8 } from 'node:buffer'
-import { putAscii } from '../../log/codec/packer.js'
+import { putAscii } from '../../core/codec/packer.js'
 import { GrpcError } from './status.js'
 
 const VARINT = 0

@@ -2,10 +2,10 @@
 // authentication and the limits with the other protocols. Each service is a table of methods. This file finds the method for a
 // call and checks the caller's permission, and exchange.ts moves the bytes.
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
-import { forbidden } from '../../base/errors.js'
-import { resultBudget } from '../../base/loop/turn-budget.js'
-import { demand, type Permission } from '../../base/permissions.js'
-import type { Share } from '../../rpc/share.js'
+import { forbidden } from '../../core/errors/errors.js'
+import { resultBudget } from '../../core/loop/turn-budget.js'
+import { demand, type Permission } from '../../core/permissions.js'
+import type { Share } from '../../remote/rpc/share.js'
 import type { Store } from '../../store.js'
 import type { Restriction } from '../core/restriction.js'
 import { SESSION_HEADER } from '../core/session-reads.js'

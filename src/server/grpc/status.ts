@@ -1,7 +1,7 @@
 // gRPC's status codes, and how the store's errors map to them.
 
-import { type ErrorCode, TetralogError } from '../../base/errors.js'
-import { warn } from '../../base/warnings.js'
+import { type ErrorCode, TetralogError } from '../../core/errors/errors.js'
+import { warn } from '../../core/health/warnings.js'
 
 export const STATUS = {
   OK: 0,

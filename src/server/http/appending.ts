@@ -1,11 +1,11 @@
 // Appends over HTTP. An Idempotency-Key needs no storage of its own, because the ids of the events are derived from it. A retry
 // is therefore recognised after any time and by any server, and is compared with the stored events.
 
-import { invalidArgument } from '../../base/errors.js'
-import { demand } from '../../base/permissions.js'
-import { stringifyJson } from '../../base/platform.js'
-import { appendOnce } from '../../log/append/idempotency.js'
-import { APPENDING_RESERVED, isReserved } from '../../log/append/reserved.js'
+import { appendOnce } from '../../core/append/idempotency.js'
+import { APPENDING_RESERVED, isReserved } from '../../core/append/reserved.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { stringifyJson } from '../../core/loop/platform.js'
+import { demand } from '../../core/permissions.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'

@@ -1,17 +1,14 @@
 // Reads request bodies. They are parsed as JSON whatever their content type says, because curl labels everything as a form.
-import { describe, isRecord } from '../../base/describe.js'
-import { invalidArgument, limitExceeded } from '../../base/errors.js'
-import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
-import { type Fields, readFields } from '../../base/validate/options.js'
-import { hasId, uuidForId } from '../../features/transfer/content-id.js'
-import {
-  type EventText,
-  eventTextsOf,
-  LocatedInputError,
-} from '../../features/transfer/event-texts.js'
-import { fieldsOfLine, refuseUnknownMembers } from '../../features/transfer/ndjson.js'
-import { parseExact } from '../../log/codec/exact-numbers.js'
-import { InputError } from '../../log/codec/input-error.js'
+
+import { parseExact } from '../../core/codec/exact-numbers.js'
+import { InputError } from '../../core/codec/input-error.js'
+import { describe, isRecord } from '../../core/errors/describe.js'
+import { invalidArgument, limitExceeded } from '../../core/errors/errors.js'
+import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
+import { type Fields, readFields } from '../../core/validate/options.js'
+import { hasId, uuidForId } from '../../transfer/content-id.js'
+import { type EventText, eventTextsOf, LocatedInputError } from '../../transfer/event-texts.js'
+import { fieldsOfLine, refuseUnknownMembers } from '../../transfer/ndjson.js'
 import type { NewEvent } from '../../types/index.js'
 import { readText, slicesOf } from './body-text.js'
 import { conditionsOf } from './conditions.js'

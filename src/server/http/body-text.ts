@@ -1,11 +1,11 @@
 // Reads the body of a request as text in UTF-8. Other bytes are converted if a byte-order mark or a charset states their encoding.
 import { isUtf8 } from 'node:buffer'
 import type { TextDecoder } from 'node:util'
-import { charsetOf, decoderFor, markedEncodingOf } from '../../base/decoding.js'
-import { describe } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
-import { transcoded, UnreadableInput } from '../../features/transfer/text.js'
+import { charsetOf, decoderFor, markedEncodingOf } from '../../core/codec/decoding.js'
+import { describe } from '../../core/errors/describe.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
+import { transcoded, UnreadableInput } from '../../transfer/text.js'
 import { HttpError } from '../core/problem.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 

@@ -1,7 +1,7 @@
 // The conditions of an append over HTTP.
 
-import { isRecord } from '../../base/describe.js'
-import type { Fields } from '../../base/validate/options.js'
+import { isRecord } from '../../core/errors/describe.js'
+import type { Fields } from '../../core/validate/options.js'
 import { contextOf } from '../../store.js'
 import { admitConditions, afterOf } from '../core/conditions.js'
 import { matchOf } from './filters.js'

@@ -1,9 +1,9 @@
 // Consumers over HTTP.
 
-import { describe } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { parkedEvent } from '../../base/validate/parked.js'
-import { wellFormed } from '../../base/validate/text.js'
+import { parkedEvent } from '../../consumers/parked-arguments.js'
+import { describe } from '../../core/errors/describe.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { wellFormed } from '../../core/validate/text.js'
 import type { ConsumerInfo } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'

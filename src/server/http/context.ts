@@ -1,10 +1,10 @@
 // The settings and resources of an HTTP server, which its handlers share.
 import type { MessagePort } from 'node:worker_threads'
-import type { MemoryBudget } from '../../base/loop/memory-budget.js'
-import type { ServeSettings } from '../../open/serve-options.js'
+import type { MemoryBudget } from '../../remote/rpc/memory-budget.js'
 import type { Store } from '../../store.js'
 import type { Access } from '../core/access.js'
 import type { Limits } from '../core/limits.js'
+import type { ServeSettings } from '../program/options.js'
 import type { Followers } from './followers.js'
 import type { Metrics } from './metrics.js'
 

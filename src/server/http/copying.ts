@@ -5,6 +5,8 @@ import { createReadStream } from 'node:fs'
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, sep } from 'node:path'
+import { COPY_TYPE, type CopyLine, isCopied } from '../../cluster/copy-stream.js'
+import { runWithProgress } from '../../core/addon/progress.js'
 import {
   clearInterval,
   hostname,
@@ -12,9 +14,7 @@ import {
   pid,
   setInterval,
   stringifyJson,
-} from '../../base/platform.js'
-import { COPY_TYPE, type CopyLine, isCopied } from '../../cluster/copy-stream.js'
-import { runWithProgress } from '../../native/progress.js'
+} from '../../core/loop/platform.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import { HttpError } from '../core/problem.js'

@@ -1,5 +1,5 @@
 // The routes that delete, redact and purge events.
-import { invalidArgument } from '../../base/errors.js'
+import { invalidArgument } from '../../core/errors/errors.js'
 import type { Filter, RedactOptions } from '../../types/index.js'
 import { inNameOf } from '../core/restricted-store.js'
 import { LISTS_BODY_BYTES, readObject } from './bodies.js'

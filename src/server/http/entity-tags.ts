@@ -3,8 +3,8 @@
 // other tenants, so for a limited token it is replaced by a hash of the restriction and of what was removed from the stream.
 import { hash } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
-import { describe } from '../../base/describe.js'
-import { hasCode, invalidArgument } from '../../base/errors.js'
+import { describe } from '../../core/errors/describe.js'
+import { hasCode, invalidArgument } from '../../core/errors/errors.js'
 import { contextOf, type Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
 import { HttpError, httpErrorOf } from '../core/problem.js'

@@ -1,5 +1,5 @@
 // Chooses how a response writes its events. Only a caller that asks gets `payloadText`, which an import would refuse.
-import { writeExactLine, writeLine } from '../../features/transfer/ndjson.js'
+import { writeExactLine, writeLine } from '../../transfer/ndjson.js'
 import type { HttpExchange } from './exchange.js'
 
 /** The request is a parameter of Accept, because CORS always allows that header. */

@@ -2,7 +2,6 @@
 
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Stream } from 'node:http2'
-import { Reservation, SMALL_CALL_BYTES } from '../../base/loop/memory-budget.js'
 import {
   clearInterval,
   clearTimeout,
@@ -11,9 +10,10 @@ import {
   setTimeout,
   stringifyJson,
   wait,
-} from '../../base/platform.js'
-import { type ReadTurns, readInTurns } from '../../log/read/read-turns.js'
-import type { Share } from '../../rpc/share.js'
+} from '../../core/loop/platform.js'
+import { type ReadTurns, readInTurns } from '../../core/read/read-turns.js'
+import { Reservation, SMALL_CALL_BYTES } from '../../remote/rpc/memory-budget.js'
+import type { Share } from '../../remote/rpc/share.js'
 import type { ServerConnection } from '../core/connection.js'
 import { HttpError, LINGER_MS, tooMany } from '../core/problem.js'
 import type { SessionRequest } from '../core/session-reads.js'

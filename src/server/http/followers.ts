@@ -1,6 +1,7 @@
 // Tracks a server's open streams of server-sent events, and shares encoded events between them.
-import { writeLine } from '../../features/transfer/ndjson.js'
-import { renamedFieldsOf } from '../../log/read/event.js'
+
+import { renamedFieldsOf } from '../../core/read/event.js'
+import { writeLine } from '../../transfer/ndjson.js'
 import type { RecordedEvent } from '../../types/index.js'
 
 // The cache holds this many messages, each of up to this many characters.

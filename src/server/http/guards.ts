@@ -1,12 +1,12 @@
 // Lets a command over HTTP conflict with deletions, as that of a `Store` does. The response with a fold's events has
 // the deletion epoch in a header, and the caller sends that header back with its append.
 
-import { isRefused } from '../../base/errors.js'
-import { integer } from '../../base/validate/options.js'
-import { inputChanged } from '../../features/folds/commands/command.js'
-import { UNSET } from '../../log/append/guard.js'
-import type { Appender } from '../../log/append/idempotency.js'
-import type { StoreContext } from '../../log/context.js'
+import { UNSET } from '../../core/append/guard.js'
+import type { Appender } from '../../core/append/idempotency.js'
+import type { StoreContext } from '../../core/context.js'
+import { isRefused } from '../../core/errors/errors.js'
+import { integer } from '../../core/validate/options.js'
+import { inputChanged } from '../../folds/commands/command.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent } from '../../types/index.js'
 import { numberOrText } from './parameters.js'

@@ -1,7 +1,8 @@
 // Decides whether a fold over HTTP would lack events. Such a fold has no snapshots, so it needs all of them.
-import { coded, type TetralogError } from '../../base/errors.js'
-import type { Bounds, FoldInput } from '../../features/folds/input.js'
-import type { StoreContext } from '../../log/context.js'
+
+import type { StoreContext } from '../../core/context.js'
+import { coded, type TetralogError } from '../../core/errors/errors.js'
+import type { Bounds, FoldInput } from '../../folds/input.js'
 import type { EventType } from '../../types/index.js'
 
 const NEEDED =

@@ -1,5 +1,5 @@
 // The routes of declared indexes.
-import { describe } from '../../base/describe.js'
+import { describe } from '../../core/errors/describe.js'
 import type { IndexDefinition } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
 import { readObject } from './bodies.js'

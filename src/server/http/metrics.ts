@@ -1,8 +1,8 @@
 // Metrics of a server and its store, in the Prometheus text format.
 
 import { memoryUsage } from 'node:process'
-import { MEMORY_LEVELS, type MemoryBudget } from '../../base/loop/memory-budget.js'
-import { printableInQuotes } from '../../base/printable.js'
+import { printableInQuotes } from '../../core/errors/printable.js'
+import { MEMORY_LEVELS, type MemoryBudget } from '../../remote/rpc/memory-budget.js'
 import type { Store } from '../../store.js'
 import type { BucketStats, ClusterStats, ConsumerInfo, Problem } from '../../types/index.js'
 import type { Load } from '../core/admission.js'

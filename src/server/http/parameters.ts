@@ -1,9 +1,9 @@
 // Parameters of requests. Unknown ones are refused: a mistyped filter would match everything.
 import type { IncomingHttpHeaders } from 'node:http'
-import { describe } from '../../base/describe.js'
-import { invalidArgument } from '../../base/errors.js'
-import { integer } from '../../base/validate/options.js'
-import { suggest } from '../../base/validate/suggestion.js'
+import { describe } from '../../core/errors/describe.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { integer } from '../../core/validate/options.js'
+import { suggest } from '../../core/validate/suggestion.js'
 import type { Route } from './route.js'
 
 export function readParameters(

@@ -1,10 +1,11 @@
 // Parses one JSON value of a request body, at a cost that depends only on its size, however it is nested.
-import { isRecord } from '../../base/describe.js'
-import { resultBudget, type TurnOwner } from '../../base/loop/turn-budget.js'
-import { parseJson } from '../../base/platform.js'
-import type { EventText } from '../../features/transfer/event-texts.js'
-import { inOneLine, memberTexts } from '../../features/transfer/json-text.js'
-import { findMistake, JsonScanner, type Member } from '../../log/codec/json-scanner.js'
+
+import { findMistake, JsonScanner, type Member } from '../../core/codec/json-scanner.js'
+import { isRecord } from '../../core/errors/describe.js'
+import { parseJson } from '../../core/loop/platform.js'
+import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
+import type { EventText } from '../../transfer/event-texts.js'
+import { inOneLine, memberTexts } from '../../transfer/json-text.js'
 import { HttpError } from '../core/problem.js'
 import { SLICE_BYTES } from './exchange.js'
 

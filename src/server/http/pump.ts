@@ -1,7 +1,7 @@
 // Streams the items of a read into an HTTP response, at the client's pace and within the server's memory budget.
 
-import { resultBudget } from '../../base/loop/turn-budget.js'
-import { stringifyJson } from '../../base/platform.js'
+import { stringifyJson } from '../../core/loop/platform.js'
+import { resultBudget } from '../../core/loop/turn-budget.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 

@@ -1,7 +1,7 @@
 // The HTTP API is declared as a table of routes (routes.ts), so that routing, permissions and the OpenAPI document cannot
 // disagree. This file defines a route, and the call that its handler receives.
 
-import type { Permission } from '../../base/permissions.js'
+import type { Permission } from '../../core/permissions.js'
 import type { Store } from '../../store.js'
 import type { HttpContext } from './context.js'
 import type { HttpExchange } from './exchange.js'

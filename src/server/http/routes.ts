@@ -1,9 +1,9 @@
 // The table of all routes, with the permission that each needs. Routing, the OpenAPI document, docs/reference/routes.md and
 // the permission test are derived from it. RPC and gRPC authorise each of their calls again.
 
-import { describe } from '../../base/describe.js'
-import { within } from '../../base/loop/time.js'
-import { suggest } from '../../base/validate/suggestion.js'
+import { describe } from '../../core/errors/describe.js'
+import { within } from '../../core/loop/time.js'
+import { suggest } from '../../core/validate/suggestion.js'
 import { contextOf } from '../../store.js'
 import { HttpError, stopping } from '../core/problem.js'
 import { troubleOf } from '../core/readiness.js'

@@ -1,6 +1,6 @@
 // The JSON Schemas of request and response bodies, for the OpenAPI document.
 
-import { PERMISSIONS } from '../../base/permissions.js'
+import { PERMISSIONS } from '../../core/permissions.js'
 import { BUCKET_PROBLEMS, NODE_PROBLEMS } from '../core/readiness.js'
 import type { Schema } from './route.js'
 

@@ -1,8 +1,9 @@
 // The routes about the store's vault. None of them returns a key, and limited tokens may call none.
-import { READ_BINDING } from '../../features/encryption/calls.js'
-import { checkSubject } from '../../log/personal/codec/envelope.js'
-import { askErased, askStatus } from '../../open/vault-port.js'
+
+import { checkSubject } from '../../personal/codec/envelope.js'
+import { READ_BINDING } from '../../personal/vault/calls.js'
 import { contextOf } from '../../store.js'
+import { askErased, askStatus } from '../program/vault-port.js'
 import { json, query } from './describing.js'
 import type { Route } from './route.js'
 import { about, COUNT, nameOf, objectOf, orNull, TEXT, UUID } from './schemas.js'

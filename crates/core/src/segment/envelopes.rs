@@ -11,7 +11,7 @@ use super::{ScanStep, Scanner, Segment};
 use crate::error::Result;
 use crate::format::frame::Frame;
 
-/// The content types of encrypted payloads, as in `src/log/personal/codec/envelope.ts`.
+/// The content types of encrypted payloads, as in `src/personal/codec/envelope.ts`.
 const ENVELOPE_TYPES: [&[u8]; 2] =
     [b"application/vnd.tetralog.encrypted", b"application/vnd.tetralog.encrypted+json"];
 /// The value of `plain_end` in a segment that may have encrypted events.

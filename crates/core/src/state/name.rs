@@ -18,7 +18,7 @@ const CUT: char = '\u{4}';
 const CONTEXT: &str = "Tetralog 1 name of a value";
 
 /// The key of an entity's newest snapshot called `name`. It must match
-/// `src/log/state/saved-states.ts`.
+/// `src/folds/snapshots/saved-states.ts`.
 pub(crate) fn snapshot_name(entity: &str, name: &str) -> String {
     format!("{}{name}\0", snapshots_of(entity))
 }

@@ -1,0 +1,292 @@
+// The writer's side of the leases of one pull consumer: it grants them, expires them, and applies settlements.
+
+import { invalidArgument } from '../../core/errors/errors.js'
+import { warn } from '../../core/health/warnings.js'
+import { randomInt } from '../../core/loop/platform.js'
+import { readEvents } from '../../core/read/by-position.js'
+import { PARKED, shortened } from '../handler/failures.js'
+import type { LogConsumer } from '../run/consumer.js'
+import type { Cause } from '../run/retries.js'
+import { type Key, keyOf } from '../state/key.js'
+import type { LeasingRecord } from '../state/records.js'
+import type { EntryResult, Grant, SettlementEntry } from './calls.js'
+import type { AttachedWorker, Workers } from './workers.js'
+
+/** The minimum time between two scans for expired leases. */
+const SWEEP_MS = 20
+/**
+ * A timer that fires `lateMs` late means that the thread was blocked, so renewals may be queued. They get `graceMs` to
+ * arrive before any lease expires.
+ */
+const BLOCKED = { lateMs: 1000, graceMs: 250 } as const
+const EXPIRED = 'The lease expired before the event was settled.'
+const UNEXPLAINED = 'The worker reported a failure without a message.'
+const EXHAUSTED = 'All its attempts have failed.'
+
+interface ActiveLease {
+  readonly id: number
+  readonly key: Key
+  readonly worker: AttachedWorker | undefined
+  expiresAt: number
+  /** Whether a handler is known to have started. Only then does an expiry use up an attempt. */
+  isStarted: boolean
+}
+
+export class EventLeases {
+  readonly #consumer: LogConsumer
+  #hasWarned = false
+  readonly #workers: Workers
+  readonly #leaseMs: number
+  readonly #sweepBy: (time: number) => void
+  /** The current leases, by position. */
+  readonly #active = new Map<number, ActiveLease>()
+  /**
+   * For each key whose next event has been leased before: that event's position, and the ids of its expired leases,
+   * whose holders may still report success.
+   */
+  readonly #ended = new WeakMap<Key, { position: number; expiredIds: readonly number[] }>()
+  /** Earlier runs may have delivered the events up to this position. */
+  readonly #earlierUpTo: number
+  #grantedUpTo: number
+  #toInherit: LeasingRecord['leases']
+  /** Starts at a random number, so that different runs use different ids. */
+  #lastId = randomInt(0, 2 ** 47)
+
+  /** `earlier` is what the previous run saved. It is undefined if the consumer is new or was reset. */
+  constructor(
+    consumer: LogConsumer,
+    workers: Workers,
+    leaseMs: number,
+    earlier: LeasingRecord | undefined,
+  ) {
+    const { alarms, state } = consumer
+    this.#consumer = consumer
+    this.#workers = workers
+    this.#leaseMs = leaseMs
+    this.#earlierUpTo = earlier ? (earlier.upTo ?? state.context.session.native.newest()) : -1
+    this.#grantedUpTo = this.#earlierUpTo
+    this.#toInherit = earlier?.leases ?? []
+    this.#sweepBy = alarms.earliest((dueAt) => {
+      if (alarms.now() - dueAt < BLOCKED.lateMs) this.#sweep()
+      else alarms.after(BLOCKED.graceMs, () => this.#sweep())
+    })
+  }
+
+  get size(): number {
+    return this.#active.size
+  }
+
+  record(isClosed: boolean): LeasingRecord {
+    const leases = [...this.#toInherit]
+    for (const [position, { id, key, worker }] of this.#active)
+      if (worker?.isDistributed) leases.push([position, id, key.record?.counted ?? 0, worker.id])
+    return { leases, workers: this.#workers.infos, upTo: isClosed ? this.#grantedUpTo : undefined }
+  }
+
+  /** Restores the leases that workers held during the previous run, so that their events are not delivered twice. */
+  async inherit(): Promise<void> {
+    const { state } = this.#consumer
+    for (const [position, id, , worker = ''] of this.#toInherit) {
+      const key = await this.#keyOf(position)
+      if (key === undefined || key.isParked || key.state === 'running') continue
+      const [next] =
+        key.events.length > 0
+          ? [{ position: key.nextPosition }]
+          : (await state.readBacklog(key, false)).events
+      if (next?.position !== position || key.state === 'gone') continue
+      state.schedule.startOutOfTurn(key, { position })
+      // It is not known when the worker read the event.
+      key.readEpoch = 0
+      this.#begin(key, id, this.#workers.see({ id: worker }), true)
+    }
+    this.#toInherit = []
+  }
+
+  /**
+   * Leases the next event of a key that was taken from the schedule.
+   *
+   * A worker with `reportsStart` confirms in its first renewal that the handler has started, which needs no extra call.
+   * But a handler can crash its process before that renewal. So after an expiry, the grant makes the worker renew
+   * first.
+   */
+  grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
+    this.#begin(key, ++this.#lastId, worker, !reportsStart)
+    key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
+    const { isExpiry = false, failedUpTo = -1 } = key.record ?? {}
+    return [key.nextPosition, key.attempts + 1, this.#lastId, isExpiry, failedUpTo]
+  }
+
+  /** For a leased event, the last position that its failed attempts may have appended. */
+  failedUpTo(position: number): number | undefined {
+    return this.#active.get(position)?.key.record?.failedUpTo
+  }
+
+  #begin(key: Key, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
+    const now = this.#consumer.alarms.now()
+    key.startedAt ??= now
+    if (worker !== undefined) worker.busy++
+    this.#active.set(key.nextPosition, {
+      id,
+      key,
+      worker,
+      expiresAt: now + this.#leaseMs,
+      isStarted,
+    })
+    this.#grantedUpTo = Math.max(this.#grantedUpTo, key.nextPosition)
+    this.#consumer.retries.watch()
+    this.#sweepBy(now + this.#leaseMs)
+  }
+
+  /** Applies all entries, or none if one of them names the position of an event that was never delivered. */
+  async settle(entries: readonly SettlementEntry[]): Promise<EntryResult[]> {
+    const keys = entries.map(({ position }) => this.#active.get(position)?.key)
+    for (const [index, entry] of entries.entries()) keys[index] ??= await this.#lateKeyOf(entry)
+    const hasSuccess = entries.some(({ action }) => action === 'done')
+    return entries.map((entry, index) => this.#apply(entry, keys[index], hasSuccess))
+  }
+
+  releaseAllOf(workerId: string): void {
+    for (const [position, { id, key, worker }] of this.#active)
+      if (worker?.id === workerId)
+        this.#apply({ position, action: 'release', leaseId: id }, key, false)
+  }
+
+  /**
+   * Finds the key for an entry whose event is not currently leased, as when a worker reports after its lease expired.
+   */
+  async #lateKeyOf({ position, action, leaseId }: SettlementEntry): Promise<Key | undefined> {
+    const isAhead = position > this.#grantedUpTo
+    const key = isAhead ? undefined : await this.#keyOf(position)
+    const isUndelivered =
+      key !== undefined &&
+      position >= key.nextPosition &&
+      position > this.#earlierUpTo &&
+      position !== this.#ended.get(key)?.position &&
+      // A key that was evicted has lost its entry in `#ended`, but its due time shows that its event was delivered.
+      !(position === key.nextPosition && key.record?.dueAt)
+    if (!isAhead && !isUndelivered) return key
+    if (leaseId !== undefined) return undefined
+    throw invalidArgument(
+      `settlement.${action}`,
+      `has the position ${position}, which the consumer '${this.#consumer.state.name}' has not delivered: pass the leases or positions of received events`,
+    )
+  }
+
+  async #keyOf(position: number): Promise<Key | undefined> {
+    const { context, record, schedule, waiting } = this.#consumer.state
+    const [event] = await readEvents(context.session, [position], false)
+    if (event === undefined) return undefined
+    const name = keyOf(record.order, event)
+    if (waiting.hasEvicted) await waiting.withKeys([name], (stored) => stored.position === position)
+    return schedule.get(name)
+  }
+
+  #apply(entry: SettlementEntry, key: Key | undefined, hasSuccess: boolean): EntryResult {
+    const { position, action, leaseId } = entry
+    const { state, retries, alarms } = this.#consumer
+    if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
+    const lease = this.#active.get(position)
+    const holdsLease = lease !== undefined && (leaseId ?? lease.id) === lease.id
+    if (action === 'done') {
+      const counts =
+        holdsLease ||
+        leaseId === undefined ||
+        entry.anyLease ||
+        this.#expiredIds(key).includes(leaseId)
+      if (!counts) return 'ignored'
+      if (lease === undefined) state.schedule.startOutOfTurn(key, { position })
+      else this.#remove(lease)
+      if (holdsLease && lease.worker) this.#workers.succeeded(lease.worker)
+      retries.succeeded(key)
+      return 'ok'
+    }
+    if (!holdsLease) return 'ignored'
+    if (action === 'renew') {
+      lease.expiresAt = alarms.now() + this.#leaseMs
+      // Only workers report when their handler starts. For a caller of `receive()`, it starts when that call returns.
+      lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
+      return 'ok'
+    }
+    this.#end(lease, [])
+    if (action === 'release') state.schedule.release(key)
+    else if (action === 'defer')
+      retries.defer(key, { ...entry, failedUpTo: entry.failedUpTo ?? key.record?.failedUpTo })
+    else {
+      const message = shortened(String(entry.error ?? UNEXPLAINED))
+      const outcome = retries.failed(key, {
+        cause: this.#causeOf(action, lease, hasSuccess),
+        message,
+        summary: entry.errorSummary,
+        error: message,
+        isOwnMessage: entry.error === undefined || undefined,
+        // Only a worker with a handler says what it has appended.
+        failedUpTo: lease.worker?.isDistributed
+          ? entry.failedUpTo
+          : state.context.session.native.newest(),
+      })
+      // A worker with a handler reports this itself, and one that asks for parking knows of it.
+      if (outcome === 'park' && action !== 'park' && !lease.worker?.isDistributed)
+        this.warnOfParking(position, EXHAUSTED)
+      return outcome
+    }
+    return 'ok'
+  }
+
+  /** Warns once per run. The reason must not quote a worker's message or a payload, which may be personal data. */
+  warnOfParking(position: number, reason: string): void {
+    if (this.#hasWarned) return
+    this.#hasWarned = true
+    warn(
+      'TETRALOG_HANDLER_FAILED',
+      `The consumer '${this.#consumer.state.name}' has given up on the event at position ${position}. ${reason} ${PARKED} This warning appears once, and consumers.parked() lists all such events.`,
+    )
+  }
+
+  #causeOf(action: SettlementEntry['action'], { worker }: ActiveLease, hasSuccess: boolean): Cause {
+    if (action === 'park') return 'permanent'
+    // If the same settlement reports a success, neither the downstream service nor the worker is down.
+    if (action === 'fail' || hasSuccess) return 'event'
+    return worker !== undefined && this.#workers.failed(worker) ? 'worker' : 'unknown'
+  }
+
+  #expiredIds(key: Key): readonly number[] {
+    const ended = this.#ended.get(key)
+    return ended?.position === key.nextPosition ? ended.expiredIds : []
+  }
+
+  #remove({ key, worker }: ActiveLease): void {
+    this.#active.delete(key.nextPosition)
+    if (worker !== undefined) worker.busy--
+  }
+
+  #end(lease: ActiveLease, expired: readonly number[]): void {
+    const { key } = lease
+    this.#remove(lease)
+    this.#ended.set(key, {
+      position: key.nextPosition,
+      expiredIds: [...this.#expiredIds(key), ...expired],
+    })
+  }
+
+  /** Treats each expired lease as a failure, and schedules the next scan. */
+  #sweep(): void {
+    const now = this.#consumer.alarms.now()
+    let next = Infinity
+    for (const [position, lease] of this.#active) {
+      if (lease.expiresAt > now) next = Math.min(next, lease.expiresAt)
+      else {
+        this.#end(lease, [lease.id])
+        const cause = lease.isStarted ? 'event' : 'undelivered'
+        const outcome = this.#consumer.retries.failed(lease.key, {
+          cause,
+          message: EXPIRED,
+          error: EXPIRED,
+          isExpiry: true,
+        })
+        if (outcome === 'park') this.warnOfParking(position, EXPIRED)
+      }
+    }
+    this.#sweepBy(Math.max(next, now + SWEEP_MS))
+    this.#consumer.onChange()
+  }
+}

@@ -1,0 +1,674 @@
+// The read path. A reading, such as the result of `store.stream()`, only describes a read. Each use of it creates a
+// cursor, which performs the read once, up to the head that the log had when it started. The cursor fetches packed
+// batches from the engine, inline if that cannot block, and delivers their items in parts that fit the event loop's
+// time budget. See docs/internals/read.md.
+//
+// The iterators are classes, because a step of an async generator costs more than decoding an event.
+
+import { inspect } from 'node:util'
+import type { Reading, Reducer } from '../../types/index.js'
+import type { EngineRead } from '../addon/binding.js'
+import { closed, fromNative, invalidArgument } from '../errors/errors.js'
+import { rejectTraced } from '../errors/rejection.js'
+import { channels, TracedRead } from '../health/telemetry.js'
+import { offAbort, onAbort } from '../loop/abort.js'
+import { now } from '../loop/platform.js'
+import { noteAbortedWait, readsFromAfar } from '../loop/stalled-calls.js'
+import { resultBudget } from '../loop/turn-budget.js'
+import { strictMethods } from '../validate/arity.js'
+import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
+import { beforeRead, currentCalls } from './current.js'
+import { formatForInspect, type InspectArguments } from './inspection.js'
+import { NotAwaited } from './not-awaited.js'
+import { type ReadStep, type ReadTurns, turnsOf } from './read-turns.js'
+import { reduceBatches } from './reduce.js'
+import { isAheadOfNode, type Session, type WaitingRead } from './session.js'
+import { asSelfContained } from './spec.js'
+
+/** The number of items that are delivered together. Reading all their fields takes half a millisecond. */
+const PART_ITEMS = 512
+
+/** The read that a reading describes. */
+export interface ReadRequest<T> {
+  readonly session: Session
+  readonly limit: number | undefined
+  readonly signal: AbortSignal | undefined
+  /** Whether it is a read of the program, for which a node first catches up. */
+  readonly isCurrent?: boolean | undefined
+  /** Packs the request for the engine. The cursor may pass a different limit, as for `first()`. */
+  spec(limit: number | undefined): Uint8Array
+  decode(bytes: Uint8Array, source: BatchSource): DecodedBatch<T>
+  /** Prepares items for delivery, for example by attaching data keys. Returns a promise only if it has to wait. */
+  readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
+  /**
+   * Filters out false matches that the engine cannot detect, such as blind index matches of erased subjects. If this is
+   * set, the cursor counts and applies the limit instead of the engine.
+   */
+  readonly select?: ((items: readonly T[], head: number) => Promise<T[]>) | undefined
+}
+
+type Resolve = (value?: PromiseLike<never>) => void
+
+/**
+ * One read. Its calls must not overlap, and the first error ends it.
+ *
+ * A cursor is registered with its signal and its session only while it waits, so one that is abandoned in the middle of
+ * a loop can be collected.
+ */
+export class Cursor<T> implements WaitingRead {
+  readonly #request: ReadRequest<T>
+  readonly #limit: number | undefined
+  #native: EngineRead | undefined
+  // The session's source. It is obtained before the read begins, so that it keeps every file that the events refer to.
+  #shared: BatchSource | undefined
+  #source: BatchSource | undefined
+  #prefetched: Promise<Uint8Array | null> | undefined
+  // Settles the call that waits for the engine.
+  #waiter: Resolve | undefined
+  // The batch that is being delivered.
+  #batch: DecodedBatch<T> | undefined
+  /** The number of items of `#batch` that were delivered. */
+  #delivered = 0
+  /** The number of parts of `#batch` that were delivered. */
+  #part = 0
+  #head = -1
+  /** The number of items that may still be fetched from the engine. It is 0 after the last batch. */
+  #left: number
+  /** The number of items that may still be delivered after `select`. */
+  #wanted: number
+  #ended = false
+  /** Whether the read has yet to catch up. */
+  #isBehind: boolean
+  readonly #traced: TracedRead | undefined
+
+  /** When the current wait began. It is noted only for a read that has a signal. */
+  #waitsSince = 0
+
+  readonly #onAbort = (): void => {
+    const { session, signal } = this.#request
+    if (signal && readsFromAfar(session)) noteAbortedWait(signal, this.#waitsSince)
+    this.fail(signal?.reason)
+  }
+
+  constructor(request: ReadRequest<T>, limit: number | undefined = request.limit) {
+    this.#request = request
+    this.#limit = request.select === undefined || limit === 0 ? limit : undefined
+    this.#left = this.#limit ?? Number.POSITIVE_INFINITY
+    this.#wanted = limit ?? Number.POSITIVE_INFINITY
+    this.#isBehind = request.isCurrent === true && request.session.catchesUpToRead
+    if (channels.read.hasSubscribers) this.#traced = new TracedRead(request.session.path)
+  }
+
+  /** Whether the read was stopped from outside, so that the next pull rejects. */
+  get stopped(): boolean {
+    const { session, signal } = this.#request
+    return !this.#ended && (session.closed || signal?.aborted === true)
+  }
+
+  /**
+   * Returns the next items, or undefined at the end. A long batch is delivered in parts, and the event loop can run
+   * between them, because the caller may spend a long time on each item. The next batch is prefetched with the first
+   * part.
+   */
+  pull(): Promise<T[] | undefined> {
+    const { prepare, select } = this.#request
+    if (select !== undefined) return this.#pullSelected(select)
+    return prepare === undefined
+      ? this.#pull()
+      : this.#pull().then((items) => this.#prepared(items))
+  }
+
+  #prepared(items: T[] | undefined): Promise<T[] | undefined> | T[] | undefined {
+    const prepared = items && this.#request.prepare?.(items)
+    return prepared === undefined ? items : this.#waitFor(prepared, () => items)
+  }
+
+  #waitFor<V, R>(work: Promise<V>, map: (value: V) => R): Promise<R> {
+    return this.#wait(() => {
+      // If the check below throws, nothing awaits this promise.
+      work.catch(() => {})
+      this.#throwIfStopped()
+      return work
+    }, map)
+  }
+
+  async #pullSelected(select: NonNullable<ReadRequest<T>['select']>): Promise<T[] | undefined> {
+    while (!this.#ended) {
+      const items = await this.#pull()
+      // `select` runs even without items, because it may have to reject the read.
+      const all = await this.#waitFor(select(items ?? [], this.#head), (kept) => kept)
+      if (!all?.length) continue
+      const kept = await this.#prepared(all.slice(0, this.#wanted))
+      this.#wanted -= all.length
+      if (this.#wanted <= 0) this.cancel()
+      return kept
+    }
+    return undefined
+  }
+
+  async #countSelected(): Promise<number> {
+    let count = 0
+    for (let items = await this.pull(); items; items = await this.pull()) count += items.length
+    return count
+  }
+
+  #pull(): Promise<T[] | undefined> {
+    if (this.#ended) return Promise.resolve(undefined)
+    if (this.#batch !== undefined) return this.#pullPart(this.#batch)
+    if (this.#left <= 0) return this.#endWith(undefined)
+    if (this.#isBehind) return this.#catchUp().then(() => this.#pull())
+    if (this.#native === undefined) {
+      if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
+      try {
+        const bytes = this.#readNow()
+        if (bytes !== undefined) return Promise.resolve(this.#take(bytes))
+      } catch (error) {
+        this.#end(error)
+        return Promise.reject(error)
+      }
+    }
+    return this.#callEngine(
+      (native) => {
+        const next = this.#prefetched ?? this.#next(native)
+        this.#prefetched = undefined
+        return next
+      },
+      (bytes) => {
+        if (!resultBudget.isSpent()) return this.#take(bytes)
+        // Other reads whose batches arrived in this turn of the event loop have used up its time budget.
+        return resultBudget.nextTurn(this.#turns).then(() => {
+          if (this.#ended) return undefined
+          this.#throwIfStopped()
+          return this.#take(bytes)
+        })
+      },
+    )
+  }
+
+  /** A client starts its read at once, because the server catches up for it. */
+  #catchUp(): Promise<void> {
+    const { session } = this.#request
+    this.#isBehind = false
+    const begin = async (): Promise<void> => {
+      // An invalid filter is refused even during an outage.
+      const spec = this.#spec()
+      this.#native = currentCalls(session)?.read(spec)
+      if (this.#native === undefined) await beforeRead(session)
+    }
+    return this.#wait(
+      () => {
+        this.#throwIfStopped()
+        return begin()
+      },
+      () => {},
+    )
+  }
+
+  #pullPart(batch: DecodedBatch<T>): Promise<T[] | undefined> {
+    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#pull())
+    try {
+      this.#throwIfStopped()
+      return Promise.resolve(this.#nextPart(batch))
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+  }
+
+  #nextPart(batch: DecodedBatch<T>): T[] {
+    const from = this.#delivered
+    const to = batch.parts?.[this.#part++]?.end ?? Math.min(from + PART_ITEMS, batch.count)
+    this.#delivered = to
+    this.#traced?.add(to - from)
+    this.#batch = to < batch.count ? batch : undefined
+    return batch.items(from, to)
+  }
+
+  /**
+   * Returns the first batch if the engine can produce it without blocking. Otherwise the read starts asynchronously.
+   */
+  #readNow(): Uint8Array | undefined {
+    this.#throwIfStopped()
+    const { session } = this.#request
+    const { native } = session
+    if (native.readNow === undefined) return undefined
+    this.#shared ??= session.source
+    try {
+      const length = native.readNow(this.#spec(), session.answer)
+      const bytes = length < 0 ? undefined : session.copyInlineResult(length)
+      if (bytes === undefined || !isLast(bytes)) this.#native = native.begun?.()
+      return bytes
+    } catch (error) {
+      if (isAheadOfNode(session, error)) return undefined
+      throw fromNative(error)
+    }
+  }
+
+  /** Returns the first items of a batch, or undefined at the end. */
+  #take(bytes: Uint8Array | null): T[] | undefined {
+    if (bytes === null) {
+      this.cancel()
+      return undefined
+    }
+    this.#source ??= sourceOf(this.#shared ?? this.#request.session.source, this.#native)
+    const batch = this.#request.decode(bytes, this.#source)
+    const { count, last } = batch
+    this.#accept(batch)
+    // Start the turn's budget now, so that the time that the caller spends on these items counts.
+    if (count > PART_ITEMS) resultBudget.start()
+    // A follower's batch may be empty, and not the last one.
+    if (count > 0 || !last) return this.#nextPart(batch)
+    this.cancel()
+    return undefined
+  }
+
+  #accept({ count, last, head }: DecodedBatch<T>): void {
+    this.#head = head
+    this.#left = last ? 0 : this.#left - count
+    if (this.#left > 0) this.#prefetch()
+    else this.#endNative()
+    this.#delivered = 0
+    this.#part = 0
+  }
+
+  /** Ends the engine's read, which keeps files open. */
+  #endNative(): void {
+    this.#native?.cancel()
+    this.#native = undefined
+  }
+
+  get #turns(): ReadTurns | undefined {
+    return turnsOf(this.#request.signal) ?? this.#request.session.turns
+  }
+
+  #inTurn<R>(step: ReadStep<R>): Promise<R> {
+    const turns = this.#turns
+    return turns === undefined ? (step(false) as Promise<R>) : turns.run(step)
+  }
+
+  #next(native: EngineRead): Promise<Uint8Array | null> {
+    const step = () => this.#inTurn((isCold) => native.next(isCold))
+    return this.#shared?.during?.(step) ?? step()
+  }
+
+  #prefetch(): void {
+    this.#prefetched = this.#native && this.#next(this.#native)
+    // The next pull reports a failed prefetch. If there is no next pull, that must not be an unhandled rejection.
+    this.#prefetched?.then(undefined, () => {})
+  }
+
+  /** Continues a native read that was already started for this request. */
+  adopt(native: EngineRead): this {
+    this.#native = native
+    return this
+  }
+
+  /** Starts with a batch that the caller already has. `rest` reads the remainder, unless that batch is the last. */
+  beginWith(batch: DecodedBatch<T>, rest?: EngineRead): this {
+    this.#native = rest
+    // Setting the source marks the read as begun, so that `#callEngine()` does not restart it after an error.
+    this.#source = this.#request.session.source
+    this.#accept(batch)
+    if (batch.count > 0) this.#batch = batch
+    return this
+  }
+
+  count(): Promise<number> {
+    if (this.#limit === 0) return this.#endWith(0)
+    if (this.#request.select !== undefined) return this.#countSelected()
+    if (this.#isBehind) return this.#catchUp().then(() => this.count())
+    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.count())
+    try {
+      const count = this.#countNow()
+      if (Number.isNaN(count))
+        return this.#callEngineOnce((native) => this.#inTurn((isCold) => native.count(isCold)))
+      this.cancel()
+      return Promise.resolve(count)
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+  }
+
+  #countNow(): number {
+    this.#throwIfStopped()
+    try {
+      return this.#request.session.native.countNow?.(this.#spec()) ?? Number.NaN
+    } catch (error) {
+      if (isAheadOfNode(this.#request.session, error)) return Number.NaN
+      throw fromNative(error)
+    }
+  }
+
+  explain(): Promise<string> {
+    if (this.#isBehind) return this.#catchUp().then(() => this.explain())
+    return this.#callEngineOnce((native) => this.#inTurn(() => native.explain()))
+  }
+
+  /** The head that bounds this read, known when a pull has resolved; -1 if the log is empty. */
+  get head(): number {
+    return this.#head
+  }
+
+  /** Whether all items were delivered. */
+  get hasEnded(): boolean {
+    return this.#ended || (this.#left <= 0 && this.#batch === undefined)
+  }
+
+  /**
+   * Ends the read. A pending pull resolves with undefined. Events that were delivered can still look up their links.
+   */
+  cancel(): void {
+    this.#end(undefined)
+  }
+
+  #end(error: unknown): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#traced?.end(error)
+    this.#prefetched = undefined
+    this.#batch = undefined
+    this.#endNative()
+    this.#stopWaiting()?.()
+  }
+
+  /** Ends the read, and rejects the pending call, if there is one. */
+  fail(error: unknown): void {
+    const waiter = this.#stopWaiting()
+    this.#end(error)
+    if (waiter !== undefined) rejectTraced(waiter, error)
+  }
+
+  #callEngineOnce<R>(call: (native: EngineRead) => Promise<R>): Promise<R> {
+    return this.#callEngine(call, (value) => {
+      this.cancel()
+      return value
+    })
+  }
+
+  /** Ends a read that has nothing to return. */
+  #endWith<R>(value: R): Promise<R> {
+    try {
+      this.#throwIfStopped()
+    } catch (error) {
+      this.#end(error)
+      return Promise.reject(error)
+    }
+    this.cancel()
+    return Promise.resolve(value)
+  }
+
+  #throwIfStopped(): void {
+    const { session, signal } = this.#request
+    if (session.closed) throw closed()
+    if (signal?.aborted) throw signal.reason
+  }
+
+  #spec(): Uint8Array {
+    const spec = this.#request.spec(this.#limit)
+    return this.#request.session.hasSelfContainedBatches ? asSelfContained(spec) : spec
+  }
+
+  #begin(): EngineRead {
+    this.#throwIfStopped()
+    this.#shared ??= this.#request.session.source
+    try {
+      this.#native ??= this.#request.session.native.read(this.#spec())
+    } catch (error) {
+      throw fromNative(error)
+    }
+    return this.#native
+  }
+
+  /** Starts the engine's read if necessary, calls one of its methods, and waits for the result. */
+  #callEngine<V, R>(
+    call: (native: EngineRead) => Promise<V>,
+    map: (value: V) => R | Promise<R>,
+  ): Promise<R> {
+    return this.#wait(() => {
+      const isFirstOnNode =
+        this.#request.session.catchUp !== undefined && this.#source === undefined
+      const first = call(this.#begin())
+      return isFirstOnNode ? first.catch((error) => this.#retryAfterCatchUp(call, error)) : first
+    }, map)
+  }
+
+  /** Waits for a result, unless the signal is aborted or the store closes first. */
+  #wait<V, R>(begin: () => Promise<V>, map: (value: V) => R | Promise<R>): Promise<R> {
+    return new Promise<R>((resolve) => {
+      const answer = begin()
+      const waiter = resolve as Resolve
+      this.#waiter = waiter
+      this.#request.session.wait(this)
+      if (this.#request.signal !== undefined) this.#waitsSince = now()
+      onAbort(this.#request.signal, this.#onAbort)
+      answer.then(
+        (value) => {
+          if (this.#waiter !== waiter) return
+          this.#stopWaiting()
+          try {
+            resolve(map(value))
+          } catch (error) {
+            this.#end(error)
+            rejectTraced(waiter, fromNative(error))
+          }
+        },
+        (error: unknown) => {
+          if (this.#waiter === waiter) this.fail(fromNative(error))
+        },
+      )
+    }).catch((error: unknown) => {
+      this.#end(error)
+      throw error
+    })
+  }
+
+  /** If the read failed on a position that came from another node, waits for this node to catch up and restarts it. */
+  async #retryAfterCatchUp<V>(
+    call: (native: EngineRead) => Promise<V>,
+    error: unknown,
+  ): Promise<V> {
+    const { session } = this.#request
+    if (!isAheadOfNode(session, error)) throw error
+    await session.catchUp?.()
+    if (this.#ended) throw error
+    this.#endNative()
+    return call(this.#begin())
+  }
+
+  #stopWaiting(): Resolve | undefined {
+    const waiter = this.#waiter
+    if (waiter === undefined) return undefined
+    this.#waiter = undefined
+    this.#request.session.done(this)
+    offAbort(this.#request.signal, this.#onAbort)
+    return waiter
+  }
+}
+
+/**
+ * Returns the source for a read's events. Once any of them needs its previous link, later batches include these links.
+ */
+function sourceOf(source: BatchSource, native: EngineRead | undefined): BatchSource {
+  if (native === undefined) return source
+  return {
+    texts: source.texts,
+    upcast: source.upcast,
+    text: (position, serial, reference) => source.text(position, serial, reference),
+    event: (position) => source.event(position),
+    previousLinks(positions) {
+      native.wantPreviousLinks()
+      return source.previousLinks(positions)
+    },
+  }
+}
+
+const END: IteratorReturnResult<undefined> = Object.freeze({ done: true, value: undefined })
+
+type Result<T> = IteratorResult<T, undefined>
+
+class BatchIterator<T> implements AsyncIterableIterator<readonly T[], undefined> {
+  readonly #cursor: Cursor<T>
+  #last: Promise<unknown> | undefined
+
+  constructor(cursor: Cursor<T>) {
+    this.#cursor = cursor
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this
+  }
+
+  // Calls of `next()` may overlap, but the cursor's must not, so each call waits for the previous one.
+  next(): Promise<Result<readonly T[]>> {
+    const pull = () => this.#cursor.pull().then(toResult<T>)
+    const result = this.#last === undefined ? pull() : this.#last.then(pull, pull)
+    this.#last = result
+    return result
+  }
+
+  return(): Promise<Result<readonly T[]>> {
+    this.#cursor.cancel()
+    return Promise.resolve(END)
+  }
+}
+
+function toResult<T>(batch: T[] | undefined): Result<readonly T[]> {
+  return batch === undefined ? END : { done: false, value: batch }
+}
+
+class ItemIterator<T> implements AsyncIterableIterator<T, undefined> {
+  readonly #cursor: Cursor<T>
+  #items: readonly T[] = []
+  #index = 0
+  #filling: Promise<T[] | undefined> | undefined
+
+  constructor(cursor: Cursor<T>) {
+    this.#cursor = cursor
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this
+  }
+
+  next(): Promise<Result<T>> {
+    if (this.#index < this.#items.length && !this.#cursor.stopped) {
+      return Promise.resolve({ done: false, value: this.#items[this.#index++] as T })
+    }
+    return this.#fill()
+  }
+
+  #fill(): Promise<Result<T>> {
+    const again = () => this.next()
+    if (this.#filling !== undefined) return this.#filling.then(again, again)
+    this.#items = []
+    this.#index = 0
+    const filling = this.#cursor.pull()
+    this.#filling = filling
+    return filling.then(
+      (items) => {
+        this.#filling = undefined
+        if (items === undefined) return END
+        this.#items = items
+        return this.next()
+      },
+      (error: unknown) => {
+        this.#filling = undefined
+        throw error
+      },
+    )
+  }
+
+  return(): Promise<Result<T>> {
+    this.#items = []
+    this.#cursor.cancel()
+    return Promise.resolve(END)
+  }
+}
+
+/** Refuses synchronous iteration, as by `for (… of reading)` or `[...reading]`. */
+function refuseForOf(): never {
+  throw invalidArgument(
+    'for (… of …)',
+    'cannot wait for a read: use `for await (… of …)`, or take the array that `await reading.toArray()` returns',
+  )
+}
+
+export abstract class BaseReading<T> extends NotAwaited implements Reading<T> {
+  protected abstract request(): ReadRequest<T>
+
+  [Symbol.asyncIterator](): AsyncIterableIterator<T, undefined> {
+    return new ItemIterator(new Cursor(this.request()))
+  }
+
+  // Omitted from the public types. It exists only to throw a helpful error.
+  [Symbol.iterator](): never {
+    return refuseForOf()
+  }
+
+  batches(): AsyncIterable<readonly T[], undefined> {
+    const batches = {
+      [Symbol.asyncIterator]: () => new BatchIterator(new Cursor(this.request())),
+      [Symbol.iterator]: refuseForOf,
+    }
+    return batches
+  }
+
+  toArray(): Promise<T[]> {
+    return readAll(new Cursor(this.request()))
+  }
+
+  reduce<S>(apply: Reducer<S, T>, initial: S): Promise<S> {
+    return reduceBatches(this.batches(), apply, initial)
+  }
+
+  first(): Promise<T | undefined> {
+    const request = this.request()
+    const cursor = new Cursor(request, request.limit === 0 ? 0 : 1)
+    return cursor.pull().then((items) => {
+      cursor.cancel()
+      return items?.[0]
+    })
+  }
+
+  count(): Promise<number> {
+    return new Cursor(this.request()).count()
+  }
+}
+
+strictMethods(BaseReading.prototype)
+
+/** Reads all items that a cursor has left. */
+export async function readAll<T>(cursor: Cursor<T>): Promise<T[]> {
+  const first = await cursor.pull()
+  if (first === undefined) return []
+  if (cursor.hasEnded && !cursor.stopped) {
+    cursor.cancel()
+    return first
+  }
+  for (let items = await cursor.pull(); items !== undefined; items = await cursor.pull()) {
+    for (const item of items) first.push(item)
+  }
+  return first
+}
+
+/** A reading that always makes the same request. */
+export class PlainReading<T> extends BaseReading<T> {
+  readonly #request: ReadRequest<T>
+  readonly #about: () => object
+
+  /** `about` describes what is read. */
+  constructor(request: ReadRequest<T>, about: () => object = Object) {
+    super()
+    this.#request = request
+    this.#about = about
+  }
+
+  [inspect.custom](...inspecting: InspectArguments): string {
+    return formatForInspect('Reading', () => this.#about(), inspecting)
+  }
+
+  protected request(): ReadRequest<T> {
+    return this.#request
+  }
+}

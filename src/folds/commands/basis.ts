@@ -1,0 +1,106 @@
+// Finds the basis, which is the state on which a leader decides. It is a cached state that has been verified, a cached
+// state that a client guesses to be current, or a loaded state.
+
+import type { StateAtOffset } from '../input.js'
+import { recentOf } from '../keeping.js'
+import type { LoadedState } from '../load.js'
+import { loadNow } from '../load-now.js'
+import type { RecentState, Stamp } from '../recent-states.js'
+import { isSameStamp, isUndisturbed, stampNow, stampSince } from '../snapshots/stamps.js'
+import { isOwn } from '../trust.js'
+import { firstCopy, OwnState } from './own-state.js'
+import type { CommandRequest } from './request.js'
+import { changeDetector } from './state-changes.js'
+
+export interface Basis<S> extends StateAtOffset<S> {
+  readonly stamp: Stamp
+  /** The fold's own state, if `state` is a copy of it. */
+  readonly own: OwnState<S> | undefined
+  /** Set if `state` is no copy. It is then loaded again for the caller if `decide` may have changed it. */
+  readonly original?: { readonly position: number; hasChanged(): boolean }
+  /** Whether a client has taken the state from its cache without asking the server. */
+  readonly isGuess: boolean
+  /** Whether a server has looked up the command's id, or will do so with the append. */
+  readonly isChecked: boolean
+}
+
+export function basisOf<S>(own: OwnState<S>, offset: number, isGuess: boolean): Basis<S> {
+  return { state: own.copy(), offset, stamp: own.entry.stamp, own, isGuess, isChecked: isGuess }
+}
+
+function keptOf<S>({ context, fold, input }: CommandRequest<S>): RecentState<S> | undefined {
+  if (fold.name === undefined || input.entity === undefined || context.isLimited) return undefined
+  const kept = context.recentStates.get(input.stateKey(fold.name))
+  return kept && isOwn(context, fold, input, kept) ? (kept as RecentState<S>) : undefined
+}
+
+/**
+ * Returns a client's cached state without verifying it, if it is probably current. Verifying would take a round trip.
+ */
+export function guessedBasis<S>(request: CommandRequest<S>): Basis<S> | undefined {
+  const { context } = request
+  const kept = context.recentStates.areMostlyCurrent ? keptOf(request) : undefined
+  if (kept === undefined || kept.needsCheck || !isUndisturbed(context, kept.stamp)) return undefined
+  return basisOf(new OwnState(request, kept, true), kept.offset, true)
+}
+
+/**
+ * Returns an entity's state if that needs no waiting, because the cached state is current or the history is short. The
+ * state reflects every write that had finished before the command with the ticket `since` was called.
+ */
+export function basisNow<S>(request: CommandRequest<S>, since: number): Basis<S> | undefined {
+  const { context, fold, input } = request
+  const { entity } = input
+  if (entity === undefined) return undefined
+  const stamp = fold.name === undefined ? stampNow(context, false) : stampSince(context, since)
+  if (stamp === undefined) return undefined
+  const kept = keptOf(request)
+  if (kept && isCurrent(kept, stamp, context.session.points.version(entity))) {
+    context.recentStates.noteUse(true)
+    return basisOf(new OwnState(request, kept, true), kept.offset, false)
+  }
+  const loaded = loadNow(context, fold, input, stamp, kept)
+  return loaded && basisAfterLoad(request, loaded, kept, false)
+}
+
+const isCurrent = (kept: RecentState, stamp: Stamp, offset: number): boolean =>
+  kept.offset === offset && isSameStamp(kept.stamp, stamp)
+
+/** Makes a loaded state the basis. With `isRetry`, the next command on the entity does not guess its state. */
+export function loadedBasis<S>(
+  request: CommandRequest<S>,
+  loaded: LoadedState<S>,
+  isRetry: boolean,
+): Basis<S> {
+  return basisAfterLoad(request, loaded, keptOf(request), isRetry)
+}
+
+/** `before` is the cached state that the loaded state replaces. */
+function basisAfterLoad<S>(
+  request: CommandRequest<S>,
+  loaded: LoadedState<S>,
+  before: RecentState<S> | undefined,
+  isRetry: boolean,
+): Basis<S> {
+  const { context, fold, input, options } = request
+  const { recentStates } = context
+  const { offset, stamp, isChecked } = loaded
+  const wasOutdated = before !== undefined && !isCurrent(before, stamp, offset)
+  if (before !== undefined) recentStates.noteUse(!wasOutdated)
+  const clone = firstCopy(request, loaded.state)
+  if (clone === undefined) {
+    if (before !== undefined) recentStates.delete(before.key)
+    const { state, position } = loaded
+    const original = { position, hasChanged: changeDetector(state) }
+    return { state, offset, stamp, own: undefined, original, isGuess: false, isChecked }
+  }
+  // Repeated commands come in series, as when a consumer has restarted, so the next command should not guess.
+  const mayBeRepeat = options.idempotencyKey !== undefined && !isChecked
+  const entry = recentOf(context, fold, input, loaded, isRetry || wasOutdated || mayBeRepeat)
+  entry.isTree = clone.isTree
+  const own = new OwnState(request, entry, false)
+  own.isUncacheable = loaded.isPartial || loaded.keys !== undefined
+  if (before !== undefined || recentStates.admits()) own.admit()
+  own.offer(clone)
+  return { state: clone.state, offset, stamp, own, isGuess: false, isChecked }
+}

@@ -1,0 +1,124 @@
+// The entry point of `execute()`. It validates the arguments, runs a `Command`, and waits for the bucket if the
+// durability requires that.
+
+import { requireTransactions } from '../../cluster/transactions.js'
+import { writeUuid } from '../../core/codec/uuid.js'
+import type { StoreContext } from '../../core/context.js'
+import { invalidArgument } from '../../core/errors/errors.js'
+import { stringifyJson } from '../../core/loop/platform.js'
+import { refuseExtraArguments } from '../../core/validate/arity.js'
+import { boolean, integer, optionalSignal, readFields } from '../../core/validate/options.js'
+import type { Fold } from '../../types/index.js'
+import { checkFold, checkFunction } from '../fold.js'
+import { inputOf } from '../input.js'
+import { withDelayedAbort } from './aborting.js'
+import { Command } from './command.js'
+import type { CommandOptions, Decide } from './request.js'
+
+const DEFAULT_ATTEMPTS = 10
+
+/**
+ * The options that are added to a command when a consumer's handler runs it. This idempotency key replaces the key from
+ * the option `id`.
+ */
+export type HandlerStep = Pick<CommandOptions, 'idempotencyKey' | 'amend'>
+
+/** Runs a command. `args` are the arguments of a call of `execute()`, not yet validated. */
+export function execute(
+  context: StoreContext,
+  args: readonly unknown[],
+  step?: HandlerStep,
+): Promise<unknown> {
+  try {
+    refuseExtraArguments('execute', args, 4)
+    const [fold, over, decide, options] = args as [Fold<unknown>, unknown, Decide<unknown>, unknown]
+    const checked = checkFold(fold)
+    const input = inputOf(context, over, checked, 'execute')
+    checkFunction(decide, 'decide')
+    const given = executeOptions(options, input.entity, step)
+    const { transactions } = context.queue
+    transactions?.refuseInside()
+    if (given.append?.transaction !== undefined)
+      requireTransactions(transactions, given.append.transaction)
+    const command = new Command(context, checked, input, decide, given)
+    const noted = given.partial ? undefined : input.noteNeed(checked.name, true)
+    const isToBucket = context.durability.appliesToAppend(given.append)
+    const executed = isToBucket ? runToBucket(command) : command.run()
+    // The command does not wait for the record, so that commands keep the order of their calls.
+    return noted === undefined ? executed : executed.finally(() => noted)
+  } catch (error) {
+    return Promise.reject(error)
+  }
+}
+
+/** Waits for the bucket outside the command's turn, so that the commands on one entity share uploads. */
+function runToBucket(command: Command<unknown>): Promise<unknown> {
+  const { durability } = command.context
+  const { signal } = command.options
+  return withDelayedAbort(signal, async (delayed) => {
+    let confirmed: Promise<unknown> | undefined
+    durability.refuseIfUnavailable()
+    command.onStored = (receipt) => {
+      confirmed = durability.after(() => receipt, delayed)
+      confirmed.catch(() => {})
+    }
+    const executed = await command.run()
+    await (confirmed ?? durability.after(() => executed.receipt, signal))
+    return executed
+  })
+}
+
+const KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability', 'transaction'] as const
+
+function executeOptions(
+  options: unknown,
+  entity: string | undefined,
+  step: HandlerStep | undefined,
+): CommandOptions {
+  if (options === undefined) {
+    return {
+      idempotencyKey: step?.idempotencyKey,
+      attempts: DEFAULT_ATTEMPTS,
+      signal: undefined,
+      partial: false,
+      append: undefined,
+      amend: step?.amend,
+    }
+  }
+  const given = readFields(options, 'options', KEYS)
+  const { id, attempts = DEFAULT_ATTEMPTS, signal, partial = false } = given
+  const { unless, durability, transaction } = given
+  const append =
+    unless === undefined && durability === undefined && transaction === undefined
+      ? undefined
+      : { unless, durability, transaction }
+  if (unless !== undefined && entity === undefined) {
+    throw invalidArgument(
+      'options.unless',
+      'cannot be set for a command over a query, because the query is already its condition',
+    )
+  }
+  return {
+    idempotencyKey: step ? step.idempotencyKey : idempotencyKeyOfCommand(id, entity),
+    attempts: integer(attempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER),
+    signal: optionalSignal(signal),
+    partial: boolean(partial, 'options.partial'),
+    append: append as CommandOptions['append'],
+    amend: step?.amend,
+  }
+}
+
+const idBytes = new Uint8Array(16)
+
+/** The key includes the entity, so the same id on another entity is a different command. */
+export function idempotencyKeyOfCommand(
+  id: unknown,
+  entity: string | undefined,
+  argument = 'options.id',
+): Uint8Array | undefined {
+  if (id === undefined) return undefined
+  writeUuid(idBytes, 0, id, argument)
+  return Buffer.from(
+    `["command","${(id as string).toLowerCase()}",${stringifyJson(entity ?? null)}]`,
+  )
+}

@@ -1,0 +1,163 @@
+// Computes the state after a command's append. The append has succeeded, so its basis was right, including any events
+// that were pending. Only the append's own events remain to be applied.
+
+import { originalReceipt } from '../../core/append/idempotency.js'
+import { afterAppend, hasCode } from '../../core/errors/errors.js'
+import { allSpec } from '../../core/read/spec.js'
+import type { Receipt, RecordedEvent } from '../../types/index.js'
+import { applyEvents, applyRead } from '../fold.js'
+import { neededOf, type StateAtOffset } from '../input.js'
+import { loadState } from '../load.js'
+import { newestNeeded } from '../snapshots/expired.js'
+import { isUndisturbed } from '../snapshots/stamps.js'
+import type { Advance } from './advance.js'
+import type { DecisionAppend } from './decision-append.js'
+import { firstCopy } from './own-state.js'
+import type { CommandOutcome, CommandRequest } from './request.js'
+
+/** Waits for an append, and returns the command's outcome. `onStored` is called as soon as there is a receipt. */
+export async function outcomeOf<S>(
+  append: DecisionAppend<S>,
+  onStored: ((receipt: Receipt) => void) | undefined,
+): Promise<CommandOutcome<S>> {
+  const receipt = await append.receipt
+  append.isStored = true
+  try {
+    onStored?.(receipt)
+    const outcome = outcomeAfter(append, receipt)
+    return 'then' in outcome ? await outcome : outcome
+  } catch (error) {
+    throw afterAppend(error)
+  }
+}
+
+/** Returns the outcome of a command whose state had to be loaded. */
+export function loadedOutcome<S>(
+  request: CommandRequest<S>,
+  { state, offset }: StateAtOffset<S>,
+  receipt: Receipt | undefined,
+): CommandOutcome<S> {
+  const clone = firstCopy(request, state)
+  return { state: clone ? clone.state : state, offset, receipt }
+}
+
+function outcomeAfter<S>(
+  append: DecisionAppend<S>,
+  receipt: Receipt,
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
+  const { request, advance } = append
+  const { context, fold, input } = request
+  const { own, original, isGuess } = append.basis
+  if (receipt.duplicate) return loadForDuplicate(request, receipt)
+  if (isGuess) context.recentStates.noteUse(true)
+  if (advance !== undefined) {
+    const isSame = append.isStoredAsApplied(receipt)
+    return typeof isSame === 'boolean'
+      ? afterAdvance(append, advance, receipt, isSame)
+      : isSame.then((is) => afterAdvance(append, advance, receipt, is))
+  }
+  if (own?.take() === false || original?.hasChanged()) return loadAfter(request, receipt)
+
+  const stored = append.storedEvents(receipt)
+  const needed = stored && neededOf(input, stored)
+  const isComplete = stored?.length === receipt.count && !stored.some(isRedacted)
+  // Events that need neither data keys nor further filtering can do without a cursor.
+  const isPlain = context.session.keys === undefined && fold.decrypt !== false
+  if (!needed || !isComplete || !isPlain || input.entity === undefined)
+    return readAndApply(append, receipt, needed, isComplete)
+  own?.entry.sizes.addAll(needed)
+  const state = applyEvents(fold, stateBefore(append), needed, input)
+  return applied(append, receipt, state, needed.length)
+}
+
+/**
+ * Returns the outcome of an append whose events were applied in advance. If the stored events differ from them, the
+ * state is loaded instead.
+ */
+function afterAdvance<S>(
+  { request, basis: { own }, isLast }: DecisionAppend<S>,
+  { clone, snapshot }: Advance<S>,
+  receipt: Receipt,
+  isStoredAsApplied: boolean,
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
+  if (!isStoredAsApplied) return loadAfter(request, receipt)
+  if (snapshot) own?.saveIfDue(snapshot, receipt)
+  if (isLast) own?.putBack(clone, receipt)
+  return { state: clone.state, offset: receipt.lastVersion, receipt }
+}
+
+const isRedacted = ({ redacted }: RecordedEvent): boolean => redacted
+
+const stateBefore = <S>({ basis }: DecisionAppend<S>): S => (basis.own?.entry ?? basis).state
+
+/** Applies an append's events through a cursor. If they are passed as `known`, they are not read from the store. */
+async function readAndApply<S>(
+  append: DecisionAppend<S>,
+  receipt: Receipt,
+  known: readonly RecordedEvent[] | undefined,
+  isComplete: boolean,
+): Promise<CommandOutcome<S>> {
+  const { request } = append
+  const { context, fold, input } = request
+  const { entity, facts, ownFilters } = input
+  const { own } = append.basis
+  const window = { from: receipt.position, asOf: receipt.lastPosition }
+  const cursor = input.cursor(() =>
+    ownFilters ? context.session.specOf(ownFilters, window) : allSpec(window, undefined),
+  )
+  if (known) {
+    const items = (start: number, end: number) => known.slice(start, end)
+    cursor.beginWith({ count: known.length, last: true, head: window.asOf, items })
+  }
+  const before = { state: stateBefore(append), sizes: own?.entry.sizes }
+  const { state, count, keys } = await applyRead(fold, before, cursor, input)
+  // A deletion that is later undone may have hidden the new events from the read.
+  if (own) own.isUncacheable ||= keys !== undefined || !isUndisturbed(context, own.entry.stamp)
+  // The events may have expired already, if the receipt was delayed.
+  const lacksSome =
+    !isComplete &&
+    entity !== undefined &&
+    context.session.native.hasExpired &&
+    (await newestNeeded(context, entity, { facts }, receipt.version - 1)) >= 0
+  return lacksSome ? loadAfter(request, receipt) : applied(append, receipt, state, count)
+}
+
+function applied<S>(
+  { request, basis: { own } }: DecisionAppend<S>,
+  receipt: Receipt,
+  state: S,
+  count: number,
+): CommandOutcome<S> {
+  const clone = own?.copyChanged(state, count)
+  if (clone) own?.putBack(clone, receipt)
+  return { state: clone ? clone.state : state, offset: request.input.offsetAfter(receipt), receipt }
+}
+
+/** Returns the outcome of a command that another caller has stored first. */
+async function loadForDuplicate<S>(
+  request: CommandRequest<S>,
+  duplicate: Receipt,
+): Promise<CommandOutcome<S>> {
+  const { context, fold, input, options } = request
+  const key = options.idempotencyKey
+  const receipt = key ? await originalReceipt(context.session, key, duplicate) : duplicate
+  return loadedOutcome(request, await loadState(context, fold, input, {}, options.partial), receipt)
+}
+
+const loadAfter = <S>(request: CommandRequest<S>, receipt: Receipt): Promise<CommandOutcome<S>> =>
+  loadAsOf(request, receipt.lastPosition, receipt)
+
+/** Loads the state at a position. It loads the current one if that is unknown (-1), or if the earlier one can no longer be built. */
+export async function loadAsOf<S>(
+  request: CommandRequest<S>,
+  asOf: number,
+  receipt: Receipt | undefined,
+): Promise<CommandOutcome<S>> {
+  const { context, fold, input, options } = request
+  const bounds = asOf < 0 ? {} : { asOf }
+  const loaded = await loadState(context, fold, input, bounds, false).catch((error: unknown) => {
+    if (!hasCode(error, 'ERR_HISTORY_HIDDEN')) throw error
+    return loadState(context, fold, input, {}, options.partial)
+  })
+  return loadedOutcome(request, loaded, receipt)
+}

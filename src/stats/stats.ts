@@ -1,0 +1,60 @@
+// Collects the result of `stats()` from the engine, the writer and the cluster.
+
+import type { UploadStats } from '../bucket/store/interface.js'
+import { CLUSTER_STATS, WRITER_STATS } from '../core/calls/calls.js'
+import type { StoreContext } from '../core/context.js'
+import { fromNative } from '../core/errors/errors.js'
+import { dateNow, parseJson } from '../core/loop/platform.js'
+import type { StoreStats } from '../types/index.js'
+
+export async function readStats(context: StoreContext): Promise<StoreStats> {
+  const { session, queue, writer, bucket, info } = context
+  try {
+    const { native } = session
+    const [text, ofWriter] = await Promise.all([
+      native.statsNow?.() ?? native.stats(),
+      writer.isOverRpc
+        ? writer.call(WRITER_STATS, undefined)
+        : bucket && { bucket: bucket.stats() },
+    ])
+    const stats = parseJson(text) as StoreStats
+    const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
+    const { bucket: ofUploader, ...rest } = ofWriter ?? {}
+    const uploads = uploadStatsOf(context, ofUploader)
+    return {
+      ...stats,
+      ...rest,
+      ...(uploads && { bucket: { ...uploads, coldBytes: stats.coldBytes } }),
+      ...(cluster && { cluster }),
+      pendingAppends: queue.size,
+    }
+  } catch (error) {
+    throw fromNative(error)
+  }
+}
+
+/** Adds what only this process knows to the writer's status of the bucket. */
+export function uploadStatsOf(
+  { session, bucketUrl, openedAt }: StoreContext,
+  ofWriter: UploadStats | undefined,
+): UploadStats | undefined {
+  const stats = ofWriter ?? (bucketUrl ? notUploading(bucketUrl, openedAt) : undefined)
+  return stats && { ...stats, problem: stats.problem ?? session.health.bucketProblem }
+}
+
+/**
+ * Returns the bucket status of a shared store whose writer has no bucket, and cannot hand its role to a process that
+ * has one.
+ */
+function notUploading(url: string, since: number): UploadStats {
+  const message = `The process that writes the store has no bucket, so nothing is uploaded to ${url} until it ends.`
+  const lagMs = Math.max(dateNow() - since, 1)
+  return { url, position: -1, lagMs, problem: { reason: 'unconfigured', message } }
+}
+
+/** Whether a protected store was opened without its keys, which is possible only for reading. */
+export async function lacksKeys(context: StoreContext): Promise<boolean> {
+  const { integrity, session, info } = context
+  if (integrity !== undefined || session.isRemote || !info.readOnly) return false
+  return (await readStats(context)).integrity !== undefined
+}

@@ -1,0 +1,294 @@
+// The NDJSON format, in which each line is the `toJSON()` of one event.
+import { isUtf8 } from 'node:buffer'
+import { METADATA_KIND, PAYLOAD_KIND } from '../core/addon/layouts.js'
+import { InputError } from '../core/codec/input-error.js'
+import { JsonText } from '../core/codec/json.js'
+import { kindOf } from '../core/codec/payload.js'
+import { isRecord } from '../core/errors/describe.js'
+import { stringifyJson } from '../core/loop/platform.js'
+import { type StoredFields, storedFields } from '../core/read/event.js'
+import { isUint8 } from '../core/validate/bytes.js'
+import { clockBytes, nsOfClock } from '../core/validate/clock.js'
+import { suggest } from '../core/validate/suggestion.js'
+import { NS_PER_MS } from '../core/validate/time.js'
+import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
+import { isCloudEvent } from './cloud-events.js'
+import { contentIds, hasId } from './content-id.js'
+import {
+  base64Of,
+  bytesOfBase64,
+  clockOfTime,
+  type ImportedEvent,
+  isJsonType,
+  jsonLine,
+  ofExport,
+  readableType,
+  textOf,
+  typeOfCopy,
+} from './format.js'
+import { inOneLine, memberTexts } from './json-text.js'
+import { renamedPayload } from './served-payload.js'
+
+/** The members that an import keeps. */
+const IMPORTED_MEMBERS = [
+  'entity',
+  'fact',
+  'scope',
+  'clock',
+  'id',
+  'tags',
+  'contentType',
+  'payload',
+  'metadata',
+  'encrypt',
+]
+/** The members of an export that an import accepts, but that the store assigns afresh. */
+const ASSIGNED_MEMBERS = [
+  'occurredAt',
+  'position',
+  'version',
+  'recordedAt',
+  'redacted',
+  'link',
+  'previousLink',
+]
+/** The members that say whether `{"base64": ...}` is bytes or JSON, where the default reading would be wrong. */
+const MARKER_MEMBERS = ['payloadIs', 'metadataIs']
+const EXPORT_MEMBERS = [...ASSIGNED_MEMBERS, ...MARKER_MEMBERS]
+
+/** Matches JSON that may be an object with a member `base64`, even if that name is written with escapes. */
+const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
+
+/** Serialises an event like its `toJSON()`, but keeps the stored text of the payload and metadata. */
+export function writeStoredLine(event: RecordedEvent): string {
+  return closedLine(storedFields(event), '')
+}
+
+/** Like `writeStoredLine()`, but a renamed field has all its names. The stored payload is then in the member `stored`. */
+export function writeLine(event: RecordedEvent): string {
+  return servedLine(storedFields(event), renamedPayload(event), '')
+}
+
+/** Like `writeLine()`, but adds the stored text as `payloadText` if the line's JSON payload has another text. */
+export function writeExactLine(event: RecordedEvent): string {
+  const [stored, renamed] = [storedFields(event), renamedPayload(event)]
+  const { kind, payload } = stored
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length)
+  const hasBreaks = kind === PAYLOAD_KIND.json && (bytes.includes(0x0a) || bytes.includes(0x0d))
+  const text = (hasBreaks || renamed !== undefined) && textValue(payload)
+  return servedLine(stored, renamed, text ? `,"payloadText":${text}` : '')
+}
+
+function servedLine(stored: StoredFields, renamed: Bytes | undefined, members: string): string {
+  if (renamed === undefined) return closedLine(stored, members)
+  const original = payloadMember(stored.payload, stored.kind).slice(1)
+  return closedLine({ ...stored, payload: renamed }, `,"stored":{${original}}${members}`)
+}
+
+function closedLine(stored: StoredFields, members: string): string {
+  const { link, previousLink } = stored.fields
+  return `${openLine(stored)}${members},"link":"${link}","previousLink":"${previousLink}"}`
+}
+
+/** Serialises an event without its chain hashes and the closing brace. */
+export function openLine({ fields, kind, payload, metadataKind, metadata }: StoredFields): string {
+  const { link: _, previousLink: __, ...first } = fields
+  let line = stringifyJson(first).slice(0, -1)
+  if (kind !== PAYLOAD_KIND.none) line += payloadMember(payload, kind)
+  if (metadataKind !== METADATA_KIND.none) line += metadataMember(metadata, metadataKind)
+  return line
+}
+
+function payloadMember(payload: Bytes, kind: number): string {
+  if (kind === PAYLOAD_KIND.bytes) return `,"payload":${bytesValue(payload)}`
+  const text = kind === PAYLOAD_KIND.json ? jsonLine(payload) : textValue(payload)
+  // The bytes are not valid for the content type.
+  if (text === undefined) return `,"payload":${bytesValue(payload)},"payloadIs":"bytes"`
+  return `,"payload":${text}`
+}
+
+function metadataMember(metadata: Bytes, kind: number): string {
+  if (kind === METADATA_KIND.bytes) return `,"metadata":${bytesValue(metadata)}`
+  const text = textOf(metadata)
+  const mark = LOOKS_LIKE_BYTES.test(text) ? ',"metadataIs":"json"' : ''
+  return `,"metadata":${inOneLine(text)}${mark}`
+}
+
+function bytesValue(bytes: Bytes): string {
+  return `{"base64":"${base64Of(bytes)}"}`
+}
+
+function textValue(bytes: Bytes): string | undefined {
+  return isUtf8(bytes) ? stringifyJson(textOf(bytes)) : undefined
+}
+
+type Line = { readonly [member: string]: unknown }
+
+/**
+ * Returns a function that converts one line. A line is either the `toJSON()` of an event, or what `append()` takes,
+ * with the clock as a time or in hexadecimal. Without `json`, the line's text, the payload and metadata are passed to
+ * `append()` as they are.
+ */
+export function lineReader(): (value: object, json?: string) => ImportedEvent {
+  const identify = contentIds()
+  return (value, text) => {
+    const [line, json] = beforeUpcast(value as Line, text)
+    refuseUnknownMembers(line, IMPORTED_MEMBERS)
+    const texts = json === undefined ? undefined : memberTexts(json, ['payload', 'metadata'])
+    const event = fieldsOfLine(line, texts)
+    if (line.encrypt != null) {
+      if (!hasId(line)) {
+        throw new InputError(
+          'encrypt needs an id, because a derived one would reveal the payload',
+          'encrypt',
+        )
+      }
+      event.encrypt = line.encrypt
+    }
+    const checkpoint = checkpointOf(line)
+    if (checkpoint !== undefined && event.contentType) event.contentType = readableType(event)
+    const identity = identify(line, event.clock as Bytes | undefined, json)
+    event.id = identity.id
+    return {
+      event: event as ImportedEvent['event'],
+      secondId: identity.secondId,
+      isIdDerived: !hasId(line),
+      hasOwnMetadata: true,
+      isMapped: hasId(line) && checkpoint === undefined,
+      ...(checkpoint !== undefined &&
+        ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
+    }
+  }
+}
+
+/** Returns a line and its text with the stored payload, if it is that of an event that was renamed or upcast. */
+function beforeUpcast(given: Line, json: string | undefined): [Line, string | undefined] {
+  if (!isRecord(given.stored) || checkpointOf(given) === undefined) return [given, json]
+  const { stored, payload: _, ...rest } = given
+  const line = { ...rest, ...stored }
+  if (json === undefined) return [line, stringifyJson(line)]
+  // The texts keep all digits of their numbers.
+  const texts = memberTexts(json, Object.keys(given))
+  const inner = memberTexts(texts.get('stored') as string, Object.keys(stored as object))
+  const members = Object.keys(line).map(
+    (name) => `${stringifyJson(name)}:${inner.get(name) ?? texts.get(name)}`,
+  )
+  return [line, `{${members.join()}}`]
+}
+
+type EventFields = { -readonly [K in keyof NewEvent]: unknown }
+
+/** Returns the event of a line, without its id. `texts` holds the original JSON of its payload and metadata. */
+export function fieldsOfLine(
+  line: Line,
+  texts: ReadonlyMap<string, string> | undefined,
+): EventFields {
+  const event: EventFields = { entity: line.entity, fact: line.fact }
+  if (line.scope != null) event.scope = line.scope
+  if (line.tags != null) event.tags = line.tags
+  if (line.contentType != null && line.contentType !== '') event.contentType = line.contentType
+  const clock = clockOf(line)
+  if (clock !== undefined) event.clock = clock
+  if (texts === undefined) {
+    event.payload = line.payload
+    event.metadata = line.metadata
+  } else {
+    const [payload, metadata] = [texts.get('payload'), texts.get('metadata')]
+    if (payload !== undefined) event.payload = payloadOf(line, payload)
+    if (metadata !== undefined) event.metadata = metadataOf(line, metadata)
+    if (line.redacted != null) event.contentType = typeOfCopy(event, line.redacted)
+  }
+  return event
+}
+
+/** Rejects a member that is neither in `members` nor specific to exports. The message lists `members`. */
+export function refuseUnknownMembers(line: Line, members: readonly string[]): void {
+  for (const member of Object.keys(line)) {
+    if (!members.includes(member) && !EXPORT_MEMBERS.includes(member))
+      throw unknown(line, member, members)
+  }
+}
+
+function unknown(line: Line, member: string, members: readonly string[]): InputError {
+  if (line.fact === undefined && isCloudEvent(line)) {
+    return new InputError("this is a CloudEvent: import it with the format 'cloudevents'")
+  }
+  const lacks =
+    line.entity === undefined && line.fact === undefined
+      ? 'this object has no entity and no fact, and '
+      : ''
+  const meant = suggest(member, members)
+  const hint = meant === undefined ? '' : `, perhaps you mean '${meant}'`
+  const known = members.join(', ')
+  return new InputError(
+    `${lacks}'${member}' is not a member of an event${hint}; there are ${known}`,
+    member,
+  )
+}
+
+/**
+ * Returns a line's clock. `clock` may be a time or hexadecimal bytes, and must agree with `occurredAt` if both are set.
+ */
+function clockOf(line: Line): Bytes | undefined {
+  const { clock, occurredAt } = line
+  if (isUint8(clock)) return clockBytes(clock, 'clock')
+  const time = occurredAt == null ? undefined : clockOfTime(occurredAt, 'occurredAt')
+  if (clock == null) return time
+  const isHex = typeof clock === 'string' && clock.length % 2 === 0 && /^[\da-f]*$/i.test(clock)
+  const bytes = isHex ? Uint8Array.from(Buffer.from(clock, 'hex')) : clockOfTime(clock, 'clock')
+  if (time !== undefined && !isSameTime(bytes, time)) {
+    throw new InputError('occurredAt differs from clock: leave out the wrong one', 'occurredAt')
+  }
+  // A string of digits could be a number of seconds, so it is read as bytes only if `occurredAt` or an export confirms
+  // that.
+  const isCertain =
+    !isHex || time !== undefined || checkpointOf(line) !== undefined || /\D/.test(clock)
+  return isCertain ? bytes : clockOfTime(clock, 'clock')
+}
+
+/** Whether a time equals a clock, allowing for the clock's finer precision below a millisecond. */
+function isSameTime(clock: Bytes, time: Bytes): boolean {
+  if (clock.length !== 8) return false
+  const later = nsOfClock(clock) - nsOfClock(time)
+  return later >= 0n && later < NS_PER_MS
+}
+
+/** Textual content types whose payloads readers receive as bytes. */
+const TEXT_TYPE =
+  /[/+.-](?:xml|ya?ml|toml|csv|sql|graphql|javascript|ndjson|x-www-form-urlencoded)\s*(?:;|$)/i
+
+function payloadOf(line: Line, json: string): unknown {
+  const { payload, contentType, payloadIs } = line
+  const type = typeof contentType === 'string' && contentType !== '' ? contentType : undefined
+  const kind = type === undefined ? undefined : kindOf(type)
+  if (payloadIs === 'bytes' || (kind !== PAYLOAD_KIND.json && isBytesValue(payload))) {
+    return bytesOf(payload, 'payload')
+  }
+  if (kind === PAYLOAD_KIND.json || type === undefined) {
+    return typeof payload === 'string' && kind !== PAYLOAD_KIND.json ? payload : new JsonText(json)
+  }
+  const text = typeof payload === 'string' ? payload : isJsonType(type) ? json : undefined
+  if (text !== undefined && kind === PAYLOAD_KIND.text) return text
+  if (text !== undefined && (isJsonType(type) || TEXT_TYPE.test(type))) return Buffer.from(text)
+  const wanted = kind === PAYLOAD_KIND.text ? 'a string' : 'bytes, as in {"base64":"AQID"},'
+  throw new InputError(`payload must be ${wanted} for the content type '${type}'`, 'payload')
+}
+
+function metadataOf({ metadata, metadataIs }: Line, json: string): unknown {
+  const isBytes = metadataIs !== 'json' && isBytesValue(metadata)
+  return isBytes ? bytesOf(metadata, 'metadata') : new JsonText(json)
+}
+
+/** Whether a value has the form in which an export writes bytes. */
+function isBytesValue(value: unknown): boolean {
+  return isRecord(value) && Object.keys(value).join() === 'base64'
+}
+
+function bytesOf(value: unknown, member: string): Bytes {
+  return bytesOfBase64((value as { base64?: unknown } | null)?.base64, `${member}.base64`)
+}
+
+function checkpointOf({ position, link }: Line): string | undefined {
+  if (typeof position !== 'number' || typeof link !== 'string') return undefined
+  return `${String(position).padStart(16, '0')}:${link.slice(0, 16)}`
+}
