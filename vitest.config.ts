@@ -28,21 +28,48 @@ const ISOLATED = ALL.filter(
  */
 const SIMULATION = '__test__/simulation/simulation.test.ts'
 
-/** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
-const WRITING_TESTS = `call-order checkpoints compacting compressing consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming executing deleting
-  loading meta missed own-consumer projecting read-models retention snapshots subscribing decision-locks encrypting encrypted-states
-  erasing-states redacting-tags undoing indexes globs as-of lineage pull-consumers workers long-numbers system-events timers failing-events
-  encrypted-retention personal declarations clear-data changed-declarations erasure-proof searching erasing-subjects sql-projections erasure-order
-  holds projection-deletions saved-errors sql-replays undecryptable removal-warnings up-to used-ids import-old-shapes fold-mistakes trusted-states hidden-fields missing-fields problems dead-letters
-  lasting-problems`
-const OVER_RPC = {
-  shared: `${WRITING_TESTS} erasing waking`,
-  connected: `${WRITING_TESTS} after-compaction append-conditions appending cloud-events date-bounds event-values facts import-objects latest query
-    reading schemas transfer upcasting values`,
-}
+const filesOf = (byPart: Record<string, string>): string[] =>
+  Object.entries(byPart).flatMap(([part, names]) =>
+    names.split(/\s+/).map((name) => `__test__/${part}/${name}.test.ts`),
+  )
 
-const filesOf = (names: string): string[] =>
-  names.split(/\s+/).map((name) => `__test__/store/${name}.test.ts`)
+/** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
+const WRITING_TESTS = filesOf({
+  consumers: `consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming
+    dead-letters failing-events own-consumer pull-consumers timers workers`,
+  core: 'as-of call-order checkpoints globs long-numbers meta missed subscribing system-events up-to used-ids',
+  deletion: `compacting compressing deleting erasing-states holds redacting-tags removal-warnings retention
+    undoing`,
+  folds: `decision-locks executing fold-mistakes loading projecting projection-deletions read-models snapshots
+    trusted-states`,
+  indexes: 'indexes',
+  lineage: 'lineage',
+  personal: `changed-declarations clear-data declarations encrypted-retention encrypted-states encrypting
+    erasing-subjects erasure-order erasure-proof hidden-fields personal saved-errors searching
+    undecryptable`,
+  problems: 'lasting-problems problems',
+  schemas: 'missing-fields',
+  sql: 'projections replays',
+  transfer: 'import-old-shapes',
+})
+const OVER_RPC = {
+  shared: [
+    ...WRITING_TESTS,
+    ...filesOf({
+      core: 'waking',
+      deletion: 'erasing',
+    }),
+  ],
+  connected: [
+    ...WRITING_TESTS,
+    ...filesOf({
+      core: 'append-conditions appending date-bounds event-values latest query reading values',
+      folds: 'after-compaction facts',
+      schemas: 'schemas upcasting',
+      transfer: 'cloud-events import-objects transfer',
+    }),
+  ],
+}
 
 const folderOf = (name: string): string =>
   fileURLToPath(new URL(name, import.meta.url)).replaceAll('\\', '/')
@@ -95,7 +122,7 @@ export default defineConfig({
       },
       ...Object.entries(OVER_RPC).map(([name, files]) => ({
         ...LOADING,
-        test: { name, include: filesOf(files), isolate: false, env: { TETRALOG_WAY: name } },
+        test: { name, include: files, isolate: false, env: { TETRALOG_WAY: name } },
       })),
       { ...BENCHMARKS, extends: false },
     ],

@@ -36,9 +36,7 @@ const violations = (rows: Map<string, number>, imports: Import[]): string[] =>
 function packageImports(parts: string[]): Import[] {
   const partOf = (path: string): string =>
     parts
-      .filter((part) =>
-        part.endsWith('/') ? path.replace('log/personal/', 'log/').startsWith(part) : path === part,
-      )
+      .filter((part) => (part.endsWith('/') ? path.startsWith(part) : path === part))
       .sort((one, other) => other.length - one.length)[0] ?? path.replace('../', '')
   return [...filesIn('src', '.ts'), '../index.ts'].flatMap((file) => {
     const text = readFileSync(posix.join('src', file), 'utf8')

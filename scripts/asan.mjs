@@ -1,9 +1,11 @@
 // Runs the engine's tests, and the store's tests through the addon, under AddressSanitizer. Any invalid memory access
 // ends the run. Usage: `npm run stress asan [-- engine | addon]`.
+
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
 import { fail, localCommand, root, run } from './run.mjs'
+import { STORE_TESTS } from './tests/selection.mjs'
 
 const target = 'x86_64-unknown-linux-gnu'
 const folder = `${root}target/asan`
@@ -60,7 +62,7 @@ async function testAddon() {
   copyFileSync(`${folder}/${target}/debug/libtetralog_node.so`, addon)
   const code = await run(
     process.execPath,
-    [localCommand('vitest'), 'run', '--project=default', '--project=isolated', '__test__/store'],
+    [localCommand('vitest'), 'run', '--project=default', '--project=isolated', ...STORE_TESTS],
     {
       env: {
         LD_PRELOAD: preloaded,

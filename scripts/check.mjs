@@ -1,11 +1,12 @@
 // @ts-check
 // The program behind `npm run check`: the lints, the types and the tests that are most likely to fail for a change, in a
 // few minutes. Arguments are paths of tests, which run instead of the store's.
+
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { fail, root } from './run.mjs'
 import { allOf, runSteps, step } from './steps.mjs'
-import { PROJECTS } from './tests/selection.mjs'
+import { PROJECTS, STORE_TESTS, UNIT_TESTS } from './tests/selection.mjs'
 import {
   checkPlatform,
   testRust,
@@ -35,8 +36,8 @@ const hasChanged = (pattern) => changed.some((path) => pattern.test(path))
 
 function testFiles() {
   const own = changed.filter((path) => /\.test\.(ts|mjs)$/.test(path) && existsSync(root + path))
-  const store = named.length === 0 && hasChanged(/^(src\/|index\.ts)/) ? ['__test__/store'] : []
-  return ['__test__/unit', '__test__/layers', '__test__/links', ...store, ...named, ...own]
+  const store = named.length === 0 && hasChanged(/^(src\/|index\.ts)/) ? STORE_TESTS : []
+  return [UNIT_TESTS, '__test__/layers', '__test__/links', ...store, ...named, ...own]
 }
 
 async function checkPackage() {

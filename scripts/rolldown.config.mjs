@@ -32,7 +32,7 @@ const EXTENSIONS = [
 const WRITER_CHUNKS = [
   {
     name: 'locking',
-    test: /[\\/](error-data|journal-proxy|discovery-file|native.(binding|progress))\.js$/,
+    test: /[\\/](error-data|journal-proxy|discovery-file|addon.(binding|progress))\.js$/,
   },
   { name: 'joining', test: /shared.joining\.js$/ },
   { name: 'writing', test: /shared.writing\.js$/ },

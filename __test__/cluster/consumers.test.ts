@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import type { Consumer, RecordedEvent, Store } from '../../index.js'
+import { consumerOwners } from '../../src/consumers/ownership/owners.js'
 import { fromSystem } from '../../src/core/errors/errors.js'
 import { embeddedContextOf, eventsOf, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
@@ -146,7 +147,7 @@ test('a reset waits while the lease is taken for another change, here or on anot
   await consumer.upTo((await a.store.append(EVENT)).position)
   await consumer.close()
   const entered = gate()
-  const change = embeddedContextOf(a.store).owners.whileStopped('work', () => {
+  const change = consumerOwners(embeddedContextOf(a.store)).whileStopped('work', () => {
     entered.resolve()
     return sleep(2500)
   })

@@ -1,6 +1,9 @@
 // One node saves an encrypted snapshot while another applies a rule. The snapshot never ends up as the only holder of events.
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { retentionRules } from '../../src/deletion/retention/retention.js'
+import { programNeeds } from '../../src/folds/needs.js'
+import { projectionRegistry } from '../../src/folds/projections/registry.js'
 import { keys, memoryVault, secretOf } from '../helpers/encryption.js'
 import { embeddedContextOf } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
@@ -25,9 +28,9 @@ async function withEvents() {
   await nodes.b.store.sync()
   // The fold holds nothing, as after its release.
   for (const { store } of [nodes.a, nodes.b])
-    vi.spyOn(embeddedContextOf(store).needs, 'ofStream').mockReturnValue(undefined)
+    vi.spyOn(programNeeds(embeddedContextOf(store)), 'ofStream').mockReturnValue(undefined)
   // Only the second node applies rules.
-  embeddedContextOf(nodes.a.store).retention.close()
+  retentionRules(embeddedContextOf(nodes.a.store)).close()
   return nodes
 }
 
@@ -46,7 +49,7 @@ async function expectKept(store: Store): Promise<void> {
 
 /** Holds a node's rule after it has looked for snapshots. Resolves then, with the function that lets it go on. */
 function holdRule(store: Store): Promise<() => void> {
-  const { encryptedSnapshots } = embeddedContextOf(store).projections
+  const { encryptedSnapshots } = projectionRegistry(embeddedContextOf(store))
   const spareAndHide = encryptedSnapshots.spareAndHide.bind(encryptedSnapshots)
   const { promise, resolve } = gate()
   return new Promise((reached) => {

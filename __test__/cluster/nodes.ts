@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { expect, vi } from 'vitest'
 import type { Store, StoreOptions } from '../../index.js'
 import type { Cluster } from '../../src/cluster/cluster.js'
+import { ownCluster } from '../../src/cluster/cluster.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { served, TOKENS, tokensFile } from '../server/servers.js'
@@ -49,7 +50,7 @@ export async function servedNode(journal: MemoryJournal, options: NodeOptions = 
   return { ...node, proxy }
 }
 
-export const clusterOf = (store: Store): Cluster => embeddedContextOf(store).cluster as Cluster
+export const clusterOf = (store: Store): Cluster => ownCluster(embeddedContextOf(store)) as Cluster
 
 export const problemOf = async (store: Store) => (await store.stats()).cluster?.problem
 

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, type Store } from '../../index.js'
+import { ownCluster } from '../../src/cluster/cluster.js'
 import type { NodeRequests } from '../../src/cluster/requests.js'
 import { contextOf } from '../../src/store.js'
 import { embeddedContextOf } from '../helpers/stores.js'
@@ -124,10 +125,9 @@ test('an error in a reply that a compaction overtakes is not stored', async () =
   await a.store.append(REGISTERED)
   await (await a.store.consume('mails', {}, () => {}, { from: 'start' })).upTo()
   await b.store.sync()
-  const [own, other] = [a, b].map(({ store }) => embeddedContextOf(store).cluster?.requests) as [
-    NodeRequests,
-    NodeRequests,
-  ]
+  const [own, other] = [a, b].map(
+    ({ store }) => ownCluster(embeddedContextOf(store))?.requests,
+  ) as [NodeRequests, NodeRequests]
   own.onRequest = () => Promise.reject(new Error(`cannot mail ${ADDRESS}`))
   const reply = holdWrite(a.store, ADDRESS)
   const asking = other.ask('consumer/mails', () => ({ to: 'saved' }), undefined)

@@ -1,6 +1,7 @@
 // The saved state of a read model may be all that is left of expired events. No race between nodes may lose it.
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
+import { projectionRegistry } from '../../src/folds/projections/registry.js'
 import { embeddedContextOf } from '../helpers/stores.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually } from '../server/servers.js'
@@ -64,7 +65,7 @@ test('it does not set back the saved position, which retention rules rely on', a
   release()
   await late.upTo()
   await a.store.sync()
-  const [record] = (await embeddedContextOf(a.store).projections.records.all()).values()
+  const [record] = (await projectionRegistry(embeddedContextOf(a.store)).records.all()).values()
   expect(record?.projection?.position).toBe(5)
 })
 

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { RETRY_PARKED, SAVE_CONSUMER } from '../../src/consumers/calls.js'
+import { consumerOwners } from '../../src/consumers/ownership/owners.js'
 import { SETTLE } from '../../src/consumers/pull/calls.js'
 import { LogReader } from '../../src/consumers/run/log-reader.js'
 import { Schedule } from '../../src/consumers/state/schedule.js'
@@ -167,13 +168,17 @@ test.each(['running', 'stopped'])(
     await consumer.upTo()
     if (how === 'stopped') await consumer.close()
     // The retry comes after the skip has chosen its event.
-    const { owners, writer } = embeddedContextOf(store)
-    const ask = owners.ask.bind(owners)
-    vi.spyOn(owners, 'ask').mockImplementation(async (name, to, ...rest) => {
-      if (to === 'skip')
-        await sleep(5).then(() => writer.call(RETRY_PARKED, { name, key: undefined }))
-      return ask(name, to, ...rest)
-    })
+    const { writer } = embeddedContextOf(store)
+    const ask = consumerOwners(embeddedContextOf(store)).ask.bind(
+      consumerOwners(embeddedContextOf(store)),
+    )
+    vi.spyOn(consumerOwners(embeddedContextOf(store)), 'ask').mockImplementation(
+      async (name, to, ...rest) => {
+        if (to === 'skip')
+          await sleep(5).then(() => writer.call(RETRY_PARKED, { name, key: undefined }))
+        return ask(name, to, ...rest)
+      },
+    )
     await expect(store.consumers.skip('mails', 'order:1')).rejects.toMatchObject({
       code: 'ERR_INVALID_ARGUMENT',
     })

@@ -4,6 +4,7 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { manualTime, PermanentError, type RecordedEvent, RetryLater, Store } from '../../index.js'
 import { SAVE_CONSUMER } from '../../src/consumers/calls.js'
+import { consumerOwners } from '../../src/consumers/ownership/owners.js'
 import { DueQueue } from '../../src/consumers/state/due-queue.js'
 import {
   type ConsumerRecord,
@@ -289,12 +290,16 @@ describe('a compaction that erases the error of a stopped consumer', () => {
       }
       return call(declared, ...args)
     })
-    const { owners } = embeddedContextOf(store)
-    const ask = owners.ask.bind(owners)
-    vi.spyOn(owners, 'ask').mockImplementation((name, to, ...args) => {
-      if (to === 'passDeleted') setTimeout(asked.resolve, 100)
-      return ask(name, to, ...args)
-    })
+
+    const ask = consumerOwners(embeddedContextOf(store)).ask.bind(
+      consumerOwners(embeddedContextOf(store)),
+    )
+    vi.spyOn(consumerOwners(embeddedContextOf(store)), 'ask').mockImplementation(
+      (name, to, ...args) => {
+        if (to === 'passDeleted') setTimeout(asked.resolve, 100)
+        return ask(name, to, ...args)
+      },
+    )
     const starting = store.consume('mails', { fact: 'booked' }, bounce, QUIET)
     await loaded.promise
     await Promise.all([store.compact(), starting])

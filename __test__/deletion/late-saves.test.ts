@@ -4,6 +4,7 @@ import sqlite from 'node-sqlite3-wasm'
 import { expect, test, vi } from 'vitest'
 import { PermanentError, type RecordedEvent, Store } from '../../index.js'
 import { HOLD_CONSUMER, SAVE_CONSUMER } from '../../src/consumers/calls.js'
+import { consumerOwners } from '../../src/consumers/ownership/owners.js'
 import type { OwnerCall, OwnerRequest } from '../../src/consumers/ownership/protocol.js'
 import { projectInto } from '../../src/sql/index.js'
 import { contextOf } from '../../src/store.js'
@@ -182,8 +183,11 @@ test('a consumer that is starting when the compaction asks it repeats no event',
   await (await store.consume('mails', ORDERS, () => {}, { from: 'start' })).close()
   await store.append([{ entity: 'other', fact: 'noted' }, PLACED])
   await store.delete('other')
-  const { writer, owners } = embeddedContextOf(store)
-  const [call, ask] = [writer.call.bind(writer), owners.ask.bind(owners)]
+  const { writer } = embeddedContextOf(store)
+  const [call, ask] = [
+    writer.call.bind(writer),
+    consumerOwners(embeddedContextOf(store)).ask.bind(consumerOwners(embeddedContextOf(store))),
+  ]
   const [saving, asked] = [gate(), gate()]
   vi.spyOn(writer, 'call').mockImplementation(async (declared, ...rest) => {
     if (declared === SAVE_CONSUMER) {
@@ -194,12 +198,14 @@ test('a consumer that is starting when the compaction asks it repeats no event',
   })
   const handled = gate()
   const handler = vi.fn(handled.resolve)
-  vi.spyOn(owners, 'ask').mockImplementation(async (...request) => {
-    const reply = ask(...request)
-    setImmediate(asked.resolve)
-    await handled.promise
-    return reply
-  })
+  vi.spyOn(consumerOwners(embeddedContextOf(store)), 'ask').mockImplementation(
+    async (...request) => {
+      const reply = ask(...request)
+      setImmediate(asked.resolve)
+      await handled.promise
+      return reply
+    },
+  )
   const starting = store.consume('mails', ORDERS, handler, { from: 'start' })
   await saving.promise
   await store.compact()
@@ -225,8 +231,11 @@ test('the consumers of a frozen process are asked at the same time', { tags: 'sl
   for (const name of ['a', 'b', 'c'])
     await client.consume(name, ORDERS, () => {}, { from: 'start' })
   await store.append(PLACED)
-  const { owners } = embeddedContextOf(store)
-  const [ask, overrule] = [vi.spyOn(owners, 'ask'), vi.spyOn(owners, 'overrule')]
+
+  const [ask, overrule] = [
+    vi.spyOn(consumerOwners(embeddedContextOf(store)), 'ask'),
+    vi.spyOn(consumerOwners(embeddedContextOf(store)), 'overrule'),
+  ]
   await redactAndCompact(store)
   expect([ask, overrule].map(({ mock }) => mock.calls.length)).toEqual([3, 3])
   expect(ask.mock.invocationCallOrder[2]).toBeLessThan(overrule.mock.invocationCallOrder[0] ?? 0)
@@ -252,7 +261,7 @@ async function overruledConsumer() {
   await store.append(PLACED)
   await started.promise
   // An owner that does not reply is overruled.
-  vi.spyOn(embeddedContextOf(store).owners, 'ask').mockResolvedValue(undefined)
+  vi.spyOn(consumerOwners(embeddedContextOf(store)), 'ask').mockResolvedValue(undefined)
   await redactAndCompact(store)
   await eventually(() => expect(consumer.active).toBe(false))
   return { store, consumer, released, steps }

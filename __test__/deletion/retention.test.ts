@@ -1,6 +1,7 @@
 // Retention rules: what they hide, when, and what becomes of states.
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Deleted, type DeleteOptions, type Fold, manualTime, Store } from '../../index.js'
+import { retentionRules } from '../../src/deletion/retention/retention.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import {
   embeddedContextOf,
@@ -74,7 +75,7 @@ describe('store.retention', () => {
     await store.append(eventsOf('a', 1))
     await store.close()
     store = await openStore(path)
-    embeddedContextOf(store).retention.begin(0)
+    retentionRules(embeddedContextOf(store)).begin(0)
     await expect.poll(() => left(), PATIENTLY).toEqual([3, 4, 5, 6])
   })
 

@@ -3,8 +3,9 @@
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Personal, Store } from '../../index.js'
+import { ownCluster } from '../../src/cluster/cluster.js'
 import { isBehind } from '../../src/cluster/errors.js'
-import type { EmbeddedContext } from '../../src/open/context.js'
+import type { WriterContext } from '../../src/core/context.js'
 import { commitLoneAppends } from '../../src/remote/lone-appends.js'
 import { MemoryBudget } from '../../src/remote/rpc/memory-budget.js'
 import { Share } from '../../src/remote/rpc/share.js'
@@ -111,7 +112,7 @@ export class Machine {
     const { store, vault } = this.process.local(opened)
     return [store, vault].some(
       (one) =>
-        one && isBehind((contextOf(one, 'stats') as EmbeddedContext).cluster?.node.failure ?? {}),
+        one && isBehind(ownCluster(contextOf(one, 'stats') as WriterContext)?.node.failure ?? {}),
     )
   }
 

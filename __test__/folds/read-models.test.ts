@@ -2,6 +2,7 @@
 
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, manualTime, type RecordedEvent, Store } from '../../index.js'
+import { retentionRules } from '../../src/deletion/retention/retention.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { holdMessages } from '../helpers/retention.js'
@@ -65,7 +66,7 @@ describe('before a rule hides events', () => {
     await store.retention.set(last)
     expect(await seen()).toBe(3)
     expect(await store.project(count).upTo()).toEqual({ events: 9 })
-    embeddedContextOf(store).retention.begin(0)
+    retentionRules(embeddedContextOf(store)).begin(0)
     await expect.poll(() => seen(), { timeout: 20_000 }).toBe(1)
     await reopen()
     expect(await store.project(count).upTo()).toEqual({ events: 9 })

@@ -3,6 +3,7 @@
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { fromSystem } from '../../src/core/errors/errors.js'
+import { projectionRegistry } from '../../src/folds/projections/registry.js'
 import { holdMessages } from '../helpers/retention.js'
 import { embeddedContextOf, eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
@@ -15,7 +16,7 @@ const LAST = { name: 'last', match: { entity: 'a' }, maxCount: 1 }
 async function startedOnFullDisk() {
   const store = await openStore(temporaryFolder())
   await store.append(eventsOf('a', 10))
-  const { records } = embeddedContextOf(store).projections
+  const { records } = projectionRegistry(embeddedContextOf(store))
   const full = fromSystem('state', Object.assign(new Error('no space'), { code: 'ENOSPC' }))
   const update = vi.spyOn(records, 'update').mockRejectedValue(full)
   expect(await store.project(COUNT, LAST.match).upTo()).toBe(10)
@@ -64,7 +65,7 @@ test('a rule spares the events of a running projection whose record an earlier w
   const store = await openStore(temporaryFolder())
   await store.append(eventsOf('a', 10))
   await store.project(COUNT, LAST.match).upTo()
-  const { records } = embeddedContextOf(store).projections
+  const { records } = projectionRegistry(embeddedContextOf(store))
   for (const key of [...(await records.all()).keys()]) await records.remove(key)
   await store.retention.set(LAST)
   expect(await holdMessages(store)).toEqual([

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'vitest'
 import { type RecordedEvent, Store, type StoreOptions } from '../../index.js'
-import type { EmbeddedContext } from '../../src/open/context.js'
+import type { WriterContext } from '../../src/core/context.js'
 import { serveOptions } from '../../src/server/program/options.js'
 import { contextOf } from '../../src/store.js'
 import { folders, stores } from './cleanup.js'
@@ -74,7 +74,7 @@ async function inWay(
 }
 
 /** Gives the parts of a store that writes in this thread. */
-export const embeddedContextOf = (store: Store) => contextOf(store, 'test') as EmbeddedContext
+export const embeddedContextOf = (store: Store) => contextOf(store, 'test') as WriterContext
 
 function keep(store: Store): Store {
   stores.add(store)

@@ -2,7 +2,10 @@
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
-import { DeclarationRecord } from '../../src/personal/declaring/declaration-record.js'
+import {
+  DeclarationRecord,
+  declarationRecord,
+} from '../../src/personal/declaring/declaration-record.js'
 import { KeyCache } from '../../src/personal/vault/key-cache.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { keys, memoryVault, releases } from '../helpers/encryption.js'
@@ -411,7 +414,7 @@ describe('encrypted values that the first check could not see', () => {
     const { id } = await failing.delete('user:1')
     await using survivor = await open(CLEAR)
     await failing.sync()
-    vi.spyOn(embeddedContextOf(failing).declaration, 'declare').mockRejectedValue(
+    vi.spyOn(declarationRecord(embeddedContextOf(failing)), 'declare').mockRejectedValue(
       new Error('Gone.'),
     )
     await expect(failing.undelete(id as string)).rejects.toThrow('Gone.')

@@ -4,6 +4,8 @@ import { expect, test, vi } from 'vitest'
 import { type Fold, Store } from '../../index.js'
 import { EVERYTHING } from '../../src/core/read/filter.js'
 import { querySpec } from '../../src/core/read/spec.js'
+import { projectionRegistry } from '../../src/folds/projections/registry.js'
+import { recentStates } from '../../src/folds/recent-states.js'
 import { encryptedKeyOf, keyOfEntity } from '../../src/folds/snapshots/saved-states.js'
 import { removeErasedSnapshots, statesLostWith } from '../../src/personal/erasure/lost-states.js'
 import { contextOf } from '../../src/store.js'
@@ -213,14 +215,17 @@ testOfWriter('a rule waits for a snapshot that is being written', async () => {
 testOfWriter('a rule goes on if events are purged while they wait', async () => {
   const { store } = await withSnapshot()
   await store.append(credits(20, undefined, 'purged'))
-  const { addon, projections, session } = embeddedContextOf(store)
+  const { addon, session } = embeddedContextOf(store)
   const rule = { name: 'few', maxCount: 5, byClock: false }
   const expiry = await addon.expire(querySpec(EVERYTHING, {}, undefined), rule)
   expect(await expiry.search()).toBe(30)
   await store.delete({ entity: 'purged' })
   await store.compact()
   expect(
-    await projections.hide({ session, expiry, isDeadline: false, report() {} }, async () => {}),
+    await projectionRegistry(embeddedContextOf(store)).hide(
+      { session, expiry, isDeadline: false, report() {} },
+      async () => {},
+    ),
   ).toBe(0)
   expect(await store.all().count()).toBe(20)
 })
@@ -245,10 +250,15 @@ test('only the states in memory that have an erased key are dropped for it', asy
     ...credits(50, undefined, 'plain'),
   ])
   for (const entity of entities) await store.load(count, entity)
-  const { recentStates, session } = contextOf(store, 'erase')
-  for (const key of (await session.keys?.fetch(['a'])) ?? []) recentStates.deleteWith(key)
+  const { session } = contextOf(store, 'erase')
+  for (const key of (await session.keys?.fetch(['a'])) ?? [])
+    recentStates(contextOf(store, 'erase')).deleteWith(key)
   const names = entities.map((entity) => keyOfEntity(entity, 'count'))
-  const kept = names.map((name) => recentStates.get(name) ?? recentStates.get(encryptedKeyOf(name)))
+  const kept = names.map(
+    (name) =>
+      recentStates(contextOf(store, 'erase')).get(name) ??
+      recentStates(contextOf(store, 'erase')).get(encryptedKeyOf(name)),
+  )
   expect(kept.map(Boolean)).toEqual([false, true, true])
 })
 
@@ -261,7 +271,7 @@ async function withSoleHolders() {
   const earlier = await Store.open(path, { encryption })
   await earlier.append([...SHARED, ...credits(20, 'courier', 'courier')])
   for (const entity of ['account', 'courier']) await snapshot(earlier, count, entity)
-  const { encryptedSnapshots } = embeddedContextOf(earlier).projections
+  const { encryptedSnapshots } = projectionRegistry(embeddedContextOf(earlier))
   vi.spyOn(encryptedSnapshots, 'spareAndHide').mockImplementation((_, hide) => hide())
   expect(await expire(earlier)).toBe(10)
   await earlier.close()

@@ -7,7 +7,7 @@ import { inspect } from 'node:util'
 import { describe, expect, test, vi } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
 import { type NewEvent, verifyLinks } from '../../index.js'
-import { APPEND_CALL } from '../../src/core/calls/calls.js'
+import { APPEND_CALL } from '../../src/core/calls/declared.js'
 import { contextOf } from '../../src/store.js'
 import { gate } from '../cluster/nodes.js'
 import {

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test, vi } from 'vitest'
 import { type Fold, Store } from '../../index.js'
+import { bucketBackup } from '../../src/bucket/store/interface.js'
 import { keyOfEntity } from '../../src/folds/snapshots/saved-states.js'
 import { BlindIndexSearch } from '../../src/personal/vault/search.js'
 import { contextOf } from '../../src/store.js'
@@ -243,7 +244,7 @@ describe('a bucket', { tags: 'slow' }, () => {
         for await (const page of to.list('node', 'erasure/'))
           for (const { name } of page) await to.set('node', name, value, -1)
       }
-      const { bucket } = embeddedContextOf(first)
+      const bucket = bucketBackup(embeddedContextOf(first))
       vi.spyOn(bucket as { keptSince: unknown }, 'keptSince', 'get').mockReturnValue(1)
       await noteAll(log, monthAgo)
       const waiting = await first.erase('a')

@@ -1,6 +1,7 @@
 // `problems()` of consumers, projections and the vault. Each entry appears with its cause, and goes with it.
 import { describe, expect, test, vi } from 'vitest'
 import { manualTime, PermanentError, type RecordedEvent, Store } from '../../index.js'
+import { projectionRegistry } from '../../src/folds/projections/registry.js'
 import { projectInto } from '../../src/sql/index.js'
 import { declaringStore, registered } from '../helpers/encryption.js'
 import { rejected } from '../helpers/refusals.js'
@@ -155,7 +156,7 @@ testOfWriter('a retention rule is listed while it cannot be applied', async () =
   await using store = await Store.memory({ time })
   await store.append(PLACED)
   await store.retention.set({ name: 'day', match: { entity: 'order:1' }, maxAgeMs: DAY_MS })
-  const hide = vi.spyOn(embeddedContextOf(store).projections, 'hide')
+  const hide = vi.spyOn(projectionRegistry(embeddedContextOf(store)), 'hide')
   const aDayLater = () => time.advance(DAY_MS).then(() => store.problems())
   hide.mockRejectedValue(new Error('The disk is full.'))
   await expect

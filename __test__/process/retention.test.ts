@@ -1,5 +1,6 @@
 // Retention rules of processes that end in any way.
 import { describe, expect, test } from 'vitest'
+import { retentionRules } from '../../src/deletion/retention/retention.js'
 import { run } from '../helpers/child.js'
 import { embeddedContextOf, openStore, temporaryFolder } from '../helpers/stores.js'
 
@@ -22,7 +23,7 @@ describe('a process with a retention rule', () => {
     expect(await store.all().count()).toBe(2)
     const bytes = async () => (await store.stats()).bytes
     expect(await bytes()).toBeGreaterThan(3.9e6)
-    embeddedContextOf(store).retention.begin(0)
+    retentionRules(embeddedContextOf(store)).begin(0)
     await expect.poll(bytes, { timeout: 10_000 }).toBeLessThan(1.5e6)
     expect(await store.version('sensor')).toBe(39)
     expect(await store.verify()).toMatchObject({ ok: true })

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { PROTOCOL } from '../../src/core/addon/layouts.js'
 import { allSpec, streamSpec } from '../../src/core/read/spec.js'
-import { WRITER_CALLS } from '../../src/open/handlers.js'
+import { WRITER_CALLS } from '../../src/open/parts.js'
 import { encode, KIND } from '../../src/remote/rpc/messages.js'
 import { READING_CALLS } from '../../src/remote/rpc/reading-calls.js'
 import {

@@ -7,12 +7,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Journal, Store } from '../../index.js'
 import { NOTE_DEFAULT_VAULT } from '../../src/cluster/calls.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../../src/cluster/interface/calls.js'
 import { natsJournal } from '../../src/cluster/journals/nats.js'
 import { postgresJournal } from '../../src/cluster/journals/postgres.js'
 import { NOTE_HANDOVER } from '../../src/consumers/calls.js'
-import { NOTE_BACKUP, SAVED_INDEX } from '../../src/core/calls/calls.js'
 import { TOUCH_PROJECTION } from '../../src/folds/calls.js'
-import { WRITER_CALLS } from '../../src/open/handlers.js'
+import { ownProjections } from '../../src/folds/projections/own.js'
+import { WRITER_CALLS } from '../../src/open/parts.js'
 import {
   ADD_ENCRYPTED_RANGES,
   DECLARE_PERSONAL,
@@ -132,8 +133,8 @@ async function useFolds(client: Store): Promise<number> {
   await client.execute(counter, 'counter', () => ({ fact: 'counted' }))
   const model = client.project({ ...counter, name: 'model' }, { fact: 'counted' })
   await model.upTo()
-  const { writer, ownProjections } = contextOf(client, 'test')
-  for (const { key } of ownProjections)
+  const { writer } = contextOf(client, 'test')
+  for (const { key } of ownProjections(contextOf(client, 'test')))
     if (key !== undefined) await writer.call(TOUCH_PROJECTION, key)
   await model.close()
   await writer.call(NOTE_HANDOVER, {

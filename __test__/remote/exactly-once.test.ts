@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
-import { RECORD_MS } from '../../src/remote/deduplication.js'
+import { deduplication, RECORD_MS } from '../../src/remote/deduplication.js'
 import { KIND } from '../../src/remote/rpc/messages.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { failureOf, gate, servedNode } from '../cluster/nodes.js'
@@ -284,8 +284,8 @@ describe('when the record of a client is pruned', () => {
     const header = { client: 'c', sequence: 0, attempt: 0, time: Date.now() }
     expect(await raw.call('setValues', values, header)).toMatchObject({ kind: KIND.result })
     await own.meta.set('n', 2)
-    const { deduplication, state } = embeddedContextOf(own)
-    await deduplication.prune(Date.now() + RECORD_MS)
+    const { state } = embeddedContextOf(own)
+    await deduplication(embeddedContextOf(own)).prune(Date.now() + RECORD_MS)
     expect(await state.get('node', 'client/c')).toBeUndefined()
     const answer = await raw.call('setValues', values, header)
     expect([answer?.value, await own.meta.get('n')]).toMatchObject([
@@ -299,7 +299,7 @@ describe('when the record of a client is pruned', () => {
     const raw = await rawClient(server.url, token)
     await raw.handshake()
     await raw.call('setValues', [], { client: 'c', sequence: 0, attempt: 0, time: 2 * Date.now() })
-    await embeddedContextOf(own).deduplication.prune(Date.now() + RECORD_MS)
+    await deduplication(embeddedContextOf(own)).prune(Date.now() + RECORD_MS)
     await client.meta.set('n', 1)
     expect(await own.meta.get('n')).toBe(1)
   })

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Store } from '../../index.js'
 import { endsOf } from '../../src/core/append/packed.js'
-import { APPEND_CALL } from '../../src/core/calls/calls.js'
+import { APPEND_CALL } from '../../src/core/calls/declared.js'
 import { TurnBudget } from '../../src/core/loop/turn-budget.js'
 import { ReadTurns } from '../../src/core/read/read-turns.js'
 import { allSpec } from '../../src/core/read/spec.js'

@@ -1,6 +1,7 @@
 // Pull consumers over HTTP.
 import { spawn } from 'node:child_process'
 import { expect, test, vi } from 'vitest'
+import { pullConsumers } from '../../src/consumers/pull/pull-consumers.js'
 import { embeddedContextOf } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { blocks, untilTestEnds } from './documented.js'
@@ -85,7 +86,7 @@ test('only after a reported failure may a step store another fact', async () => 
 
 test('a long poll ends when its client leaves, and when the server stops', async () => {
   const { store, post, raw, close } = await jobs()
-  const receive = vi.spyOn(embeddedContextOf(store).pullConsumers, 'receive')
+  const receive = vi.spyOn(pullConsumers(embeddedContextOf(store)), 'receive')
   const body = '{"waitMs":300000}'
   const { socket } = raw(
     `POST /consumers/jobs/receive HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${body.length}\r\n\r\n${body}`,

@@ -6,7 +6,7 @@ import type { Store } from '../../index.js'
 import { deriveIds } from '../../src/core/addon/binding.js'
 import { APPEND, RETRY_HEADER } from '../../src/core/addon/layouts.js'
 import { updateRetryHeaders } from '../../src/core/append/packed.js'
-import { APPEND_CALL } from '../../src/core/calls/calls.js'
+import { APPEND_CALL } from '../../src/core/calls/declared.js'
 import {
   allSpec,
   deletionsSpec,
@@ -16,7 +16,7 @@ import {
   streamSpec,
 } from '../../src/core/read/spec.js'
 import { keyOfEntity } from '../../src/folds/snapshots/saved-states.js'
-import { WRITER_CALLS } from '../../src/open/handlers.js'
+import { WRITER_CALLS } from '../../src/open/parts.js'
 import { KIND } from '../../src/remote/rpc/messages.js'
 import { READING_CALLS } from '../../src/remote/rpc/reading-calls.js'
 import { RestrictedStores } from '../../src/server/core/restricted-store.js'

@@ -4,6 +4,7 @@ import type { Store } from '../../index.js'
 import { connect } from '../../src/client/index.js'
 import { StateLog } from '../../src/core/state/state-log.js'
 import { compactFiles } from '../../src/deletion/compaction/compact-files.js'
+import { retentionRules } from '../../src/deletion/retention/retention.js'
 import { twoNodes } from '../cluster/nodes.js'
 import { tetralog } from '../helpers/command.js'
 import { overwrite } from '../helpers/damage.js'
@@ -133,7 +134,7 @@ test('an acknowledgement covers no loss that has restored the count since it was
 test('a node acknowledges no loss that another is about to cause', { tags: 'slow' }, async () => {
   const { a, b } = await twoNodes()
   await withLoss(a.store, 5)
-  const { holds } = embeddedContextOf(a.store).retention
+  const { holds } = retentionRules(embeddedContextOf(a.store))
   const spare = holds.spare.bind(holds)
   vi.spyOn(holds, 'spare').mockImplementationOnce(async (...args) => {
     await spare(...args)
@@ -162,14 +163,14 @@ function refuseNotes() {
 test('a deadline does not wait for its note, and stores it later', async () => {
   allowWarnings('TASK_FAILING')
   const store = await withPurgedLoss(await openStore(temporaryFolder()))
-  const { retention } = embeddedContextOf(store)
+
   const refusal = refuseNotes()
   await lose(store, 1)
   expect(await store.query(MATCH).toArray()).toEqual([])
-  retention.begin(0)
+  retentionRules(embeddedContextOf(store)).begin(0)
   await expect.poll(() => store.problems()).toMatchObject([{ code: 'TASK_FAILING' }])
   refusal.mockRestore()
-  retention.begin(0)
+  retentionRules(embeddedContextOf(store)).begin(0)
   await expect.poll(() => store.problems()).toMatchObject([{ code: 'EVENTS_MISSED' }])
 })
 

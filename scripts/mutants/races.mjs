@@ -107,7 +107,9 @@ export const races = [
     name: 'late-save-brings-back-purged-data',
     workload: 'resets',
     mode: 'connected',
-    edits: [[COMPACTION, '!isRunning && (await owners.mayHaveOwner(name))', 'false']],
+    edits: [
+      [COMPACTION, '!isRunning && (await consumerOwners(context).mayHaveOwner(name))', 'false'],
+    ],
   },
   {
     name: 'run-starts-during-a-rewrite',

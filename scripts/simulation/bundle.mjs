@@ -17,7 +17,7 @@ const SEAMS = [
   [/\/invariant\.js$/, 'invariant'],
   [/\/platform\.js$/, 'platform'],
   [/\/web-socket-client\.js$/, 'network'],
-  [/^\.\.\/threads\.js$/, 'workers'],
+  [/^(\.\.\/)+threads\/starting\.js$/, 'workers'],
   [/\/s3\.js$/, 'bucket'],
 ]
 

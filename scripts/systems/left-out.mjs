@@ -139,7 +139,7 @@ export const LEFT_OUT = [
   {
     files: [
       ...['examples/docs.test.ts', 'examples/tutorial.test.ts'],
-      ...['groups', 'kills', 'streams'].map((name) => `__test__/server/kurrent/${name}.test.ts`),
+      ...['groups', 'kills', 'streams'].map((name) => `__test__/kurrent/${name}.test.ts`),
     ],
     systems: GUESTS,
     reason: "The clone has TypeScript and KurrentDB's client only for its own platform.",

@@ -1,10 +1,11 @@
 // @ts-check
 // Runs the project's own tests on another system. vitest itself runs on that system, in the clone, with the package's addon.
+
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { ownPlatform } from '../platforms/list.mjs'
 import { root } from '../run.mjs'
-import { PROJECTS } from '../tests/selection.mjs'
+import { PROJECTS, STORE_TESTS, UNIT_TESTS } from '../tests/selection.mjs'
 import { readReport, vitestArguments } from '../tests/vitest.mjs'
 import { Totals } from '../totals.mjs'
 import { npmPackage, workFolder } from './fetch.mjs'
@@ -19,7 +20,8 @@ const BUCKET_TESTS =
 
 /** The files whose slow tests run too. Those of the others would take hours in an emulator. */
 export const API_TESTS = [
-  ...['__test__/store', '__test__/unit'],
+  ...STORE_TESTS,
+  UNIT_TESTS,
   ...BUCKET_TESTS.split(' ').map((name) => `__test__/bucket/${name}.test.ts`),
 ]
 

@@ -14,5 +14,14 @@ export const PROJECTS = {
   simulation: ['simulation'],
 }
 
+/** The folders of the parts whose tests need only a store, and no server or journal. */
+export const STORE_TESTS =
+  'core open folds consumers deletion personal transfer indexes lineage schemas problems integrity'
+    .split(' ')
+    .map((part) => `__test__/${part}/`)
+
+/** Selects the unit tests of every part. */
+export const UNIT_TESTS = '/unit/'
+
 /** The Rust test program that `npm test` runs, beside the unit tests. */
 export const ENGINE = 'engine'

@@ -5,15 +5,16 @@ import type { NewValue } from '../core/calls/writer.js'
 import type { WriterContext } from '../core/context.js'
 import { randomBytes } from '../core/loop/platform.js'
 import { readBucketRecord } from './record.js'
+import { bucketBackup } from './store/interface.js'
 
 /** The engine changes this value whenever it drops values or snapshots that the program has replaced or removed. */
 const DROPPED = 'dropped'
 
 /** Whether restore points or a journal keep what is removed from the store, even if it was opened without its bucket. */
-export const keepsCopies = async ({ info, bucket, directory }: WriterContext): Promise<boolean> =>
-  info.isNode ||
-  bucket !== undefined ||
-  (directory !== undefined && (await readBucketRecord(directory)) !== undefined)
+export const keepsCopies = async (context: WriterContext): Promise<boolean> =>
+  context.info.isNode ||
+  bucketBackup(context) !== undefined ||
+  (context.directory !== undefined && (await readBucketRecord(context.directory)) !== undefined)
 
 /** The mark of a store from which nothing has been removed. */
 export const NOTHING_REMOVED = '0.0.'

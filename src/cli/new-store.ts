@@ -2,9 +2,11 @@
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { platform } from 'node:process'
+import { bucketBackup } from '../bucket/store/interface.js'
 import { hasCode } from '../core/errors/errors.js'
 import { openDirectory } from '../open/embedded.js'
 import type { OpenOptions } from '../open/options.js'
+import { WRITER_CALLS } from '../open/parts.js'
 import { type Store, storeOf } from '../store.js'
 
 interface NewStore {
@@ -29,7 +31,7 @@ export async function createStore(
     wasJoined = true
     return open
   }
-  const invitation = { directory: resolve(path), open: admit, isShared: true }
+  const invitation = { directory: resolve(path), open: admit, calls: WRITER_CALLS, isShared: true }
   // If listening fails, the command still works. Other processes then find the store locked.
   const listening = await listenLocally(invitation).catch(() => undefined)
   let closing: Promise<void> | undefined
@@ -46,7 +48,7 @@ export async function createStore(
       // empty.
       if (wasJoined || before?.includes('MANIFEST') || (await store.head()) >= 0) return
       // The store may already have been uploaded to its bucket.
-      if (open.bucket !== undefined) return
+      if (bucketBackup(open) !== undefined) return
       // Windows refuses to remove the mapped log, and half a store is worse than an empty one.
       if (platform !== 'win32') await removeNew(path, before)
     },

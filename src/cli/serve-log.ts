@@ -1,6 +1,6 @@
 // Logs events of the process and the store for `serve`. Requests are logged by the server's thread.
 import process from 'node:process'
-import { CLUSTER_STATS } from '../core/calls/calls.js'
+import { CLUSTER_STATS } from '../cluster/interface/calls.js'
 import { clusterChanges } from '../core/health/telemetry.js'
 import { now } from '../core/loop/platform.js'
 import { Task } from '../core/loop/task.js'

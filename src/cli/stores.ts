@@ -200,7 +200,7 @@ async function withStore<T>(
   call.terminal.clearProgress()
   // Not every call takes a signal. Closing the store also ends the wait for a writer that does not answer.
   const close = (): Promise<void> => store.close().catch(() => {})
-  const signal = contextOf(store, 'close').writer.isOverRpc ? call.signal : undefined
+  const signal = contextOf(store, 'close').access.mode !== 'embedded' ? call.signal : undefined
   onAbort(signal, close)
   try {
     const result = await work(store)

@@ -1,11 +1,12 @@
 // Decides which node runs a consumer, by means of a lease on the consumer's name.
 
-import type { ConsumerContext } from '../consumers/context.js'
 import type { AskHere, ConsumerLeases, RecordsUpdate } from '../consumers/ownership/owners.js'
 import type { ConsumerRequest, OwnerCall, OwnerReply } from '../consumers/ownership/protocol.js'
 import type { PullRequest } from '../consumers/pull/calls.js'
+import { pullConsumers } from '../consumers/pull/pull-consumers.js'
 import { readKeys, readRecord } from '../consumers/state/records.js'
 import type { FencingToken } from '../core/calls/writer.js'
+import type { WriterContext } from '../core/context.js'
 import { consumerRunning } from '../core/errors/errors.js'
 import { aborted } from '../core/loop/abort.js'
 import { now, timeoutSignal } from '../core/loop/platform.js'
@@ -39,25 +40,25 @@ interface ForwardedPullRequest {
 
 export class NodeConsumerLeases implements ConsumerLeases {
   readonly #cluster: Cluster
-  readonly #state: ConsumerContext['state']
+  readonly #state: WriterContext['state']
   /** Maps the ownership id of each owner on this node to the controller that ends its lease. */
   readonly #endings = new Map<string, AbortController>()
 
   constructor(
     cluster: Cluster,
     askHere: AskHere,
-    context: ConsumerContext,
+    context: WriterContext,
     link: PeerAddress | undefined,
   ) {
     this.#cluster = cluster
     this.#state = context.state
-    context.pullConsumers.nodes = new PullForwarder(cluster, context, link)
+    pullConsumers(context).nodes = new PullForwarder(cluster, context, link)
     cluster.requests.onRequest = async (leased, given) => {
       const [name, request] = [
         leased.slice(CONSUMER_LEASES.length),
         given as ConsumerRequest | MovedRequest | ForwardedPullRequest,
       ]
-      if (request.to === 'pull') return context.pullConsumers.requestHere(request.given, undefined)
+      if (request.to === 'pull') return pullConsumers(context).requestHere(request.given, undefined)
       if (request.to === 'moved') return { value: this.#endings.get(request.given)?.abort() }
       const answer = await askHere(name, request)
       // A node asks for the progress only to learn that the consumer runs, and the reply is stored.

@@ -3,6 +3,7 @@
 
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { WriterContext } from '../core/context.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { logLeftBehind } from '../core/health/conditions.js'
 import { dateNow } from '../core/loop/platform.js'
@@ -10,7 +11,6 @@ import { Task } from '../core/loop/task.js'
 import { within } from '../core/loop/time.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
 import { SIZES } from '../core/sizes.js'
-import type { DeletionContext } from '../deletion/context.js'
 import { deletionReading } from '../deletion/deletions.js'
 import type { Problem } from '../types/index.js'
 import { BaseUpload, readBase, type StoredBase } from './base.js'
@@ -53,7 +53,7 @@ export interface HomeCluster {
 export class Home {
   readonly schedule: PruningSchedule
   readonly #cluster: HomeCluster
-  readonly #context: DeletionContext
+  readonly #context: WriterContext
   readonly #keyed: KeyedJournal
   readonly #home: JournalHome
   readonly #task: Task
@@ -70,7 +70,7 @@ export class Home {
 
   constructor(
     cluster: HomeCluster,
-    context: DeletionContext,
+    context: WriterContext,
     keyed: KeyedJournal,
     home: JournalHome,
     mayMaintain: boolean,

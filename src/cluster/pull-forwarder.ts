@@ -1,12 +1,13 @@
 // Forwards the calls of a pull consumer to the node that runs it, over the link if possible, and otherwise through the
 // journal.
 
-import type { ConsumerContext } from '../consumers/context.js'
 import type { OwnerReply } from '../consumers/ownership/protocol.js'
 import { type PullRequest, type ReceiveReply, releasesOf } from '../consumers/pull/calls.js'
 import type { OtherNodes } from '../consumers/pull/pull-consumers.js'
+import { pullConsumers } from '../consumers/pull/pull-consumers.js'
 import { ERASED } from '../consumers/state/erasure.js'
 import type { CallDeclaration } from '../core/calls/writer.js'
+import type { WriterContext } from '../core/context.js'
 import { type ErrorData, fromData, toData } from '../core/errors/error-data.js'
 import { unlessAborted } from '../core/loop/abort.js'
 import { timeoutSignal } from '../core/loop/platform.js'
@@ -40,16 +41,18 @@ export const FORWARD_PULL: CallDeclaration<ForwardedPull, ForwardedReply | undef
 
 /** Handles a forwarded call. Returns undefined if it was meant for another node. */
 export async function answerForwarded(
-  { pullConsumers }: ConsumerContext,
+  context: WriterContext,
   { members }: Cluster,
   { node, request }: ForwardedPull,
   signal: AbortSignal | undefined,
 ): Promise<ForwardedReply | undefined> {
   if (node !== members.id) return undefined
-  return pullConsumers.requestHere(request, signal).then(
-    (reply) => ({ reply }),
-    (error: unknown) => ({ error: toData(error) }),
-  )
+  return pullConsumers(context)
+    .requestHere(request, signal)
+    .then(
+      (reply) => ({ reply }),
+      (error: unknown) => ({ error: toData(error) }),
+    )
 }
 
 /** A request through the journal is stored, so it must not quote an event that was deleted or redacted meanwhile. */
@@ -70,7 +73,7 @@ export class PullForwarder implements OtherNodes {
 
   constructor(
     cluster: Cluster,
-    { shutdown, session }: ConsumerContext,
+    { shutdown, session }: WriterContext,
     link: PeerAddress | undefined,
   ) {
     this.#cluster = cluster

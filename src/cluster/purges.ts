@@ -1,9 +1,9 @@
 // Repeats on this node's files the purges that other nodes have made on theirs.
 
+import type { WriterContext } from '../core/context.js'
 import { Mutex } from '../core/loop/mutex.js'
 import { compactFinal } from '../deletion/compaction/compact.js'
 import { compactFiles } from '../deletion/compaction/compact-files.js'
-import type { DeletionContext } from '../deletion/context.js'
 import { randomId } from './items.js'
 import type { Replica } from './replica.js'
 
@@ -19,12 +19,12 @@ const REQUESTS = {
 export const PURGE_REQUESTS: readonly string[] = [FINAL, ...Object.values(REQUESTS)]
 
 export class Purges {
-  readonly #context: DeletionContext
+  readonly #context: WriterContext
   readonly #replica: Pick<Replica, 'compacted'>
   readonly #run: string
   readonly #mutex = new Mutex()
 
-  constructor(context: DeletionContext, replica: Pick<Replica, 'compacted'>, run: string) {
+  constructor(context: WriterContext, replica: Pick<Replica, 'compacted'>, run: string) {
     this.#context = context
     this.#replica = replica
     this.#run = run

@@ -4,7 +4,8 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { APPEND_OPTIONS, IN_TRANSACTION } from '../core/append/append-options.js'
-import { describe } from '../core/errors/describe.js'
+import type { AppendTransactions, Enqueue } from '../core/append/transaction-option.js'
+import { perStore } from '../core/context.js'
 import {
   appendAborted,
   CodedError,
@@ -40,30 +41,10 @@ export interface TransactionDependencies {
   catchUp(): Promise<void>
 }
 
-/** Queues an append at once, and returns its sequence number unless it was refused. */
-type Enqueue = (
-  events: unknown,
-  options: object,
-) => { readonly sequence: number | undefined; readonly receipt: Promise<Receipt> }
-
-/** Validates the option `transaction`, and returns the store's transactions. */
-export function requireTransactions(
-  transactions: Transactions | undefined,
-  work: unknown,
-): Transactions {
-  if (typeof work !== 'function')
-    throw invalidArgument(ARGUMENT, `must be a function, not ${describe(work)}`)
-  if (transactions !== undefined) return transactions
-  throw invalidArgument(
-    ARGUMENT,
-    'needs a store that is a node on PostgreSQL in this thread: open it with journal: postgresJournal({ connectionString, name, pool }), and without shared. With any other store, keep the rows up to date with projectInto()',
-  )
-}
-
 const journalError = (message: string, written: false | 'unknown'): Error =>
   new CodedError({ code: 'ERR_JOURNAL', message, retryable: true, written }, { reason: 'away' })
 
-export class Transactions {
+export class Transactions implements AppendTransactions {
   readonly #dependencies: TransactionDependencies
   /** By the sequence numbers of their appends. A marked append that is not here must be rejected. */
   readonly waiting = new Map<number, WaitingTransaction>()
@@ -77,7 +58,6 @@ export class Transactions {
     this.#dependencies = dependencies
   }
 
-  /** A write inside a function would not be part of its transaction, and might wait for that transaction. */
   refuseInside(): void {
     if (this.#running === 0 || this.#scope.getStore()?.isRunning !== true) return
     throw invalidArgument(
@@ -86,7 +66,6 @@ export class Transactions {
     )
   }
 
-  /** Runs an append that has the option `transaction`. A command passes its signal, which is not among the options. */
   async append(
     given: unknown,
     givenOptions: unknown,
@@ -197,3 +176,6 @@ function errorOf(
   if (hasCode(error, 'ERR_ABORTED')) return appendAborted((error as Error).cause, false)
   return isRejected && failure !== undefined ? failure.error : error
 }
+
+/** Set on a node whose journal can commit an entry together with a program's rows. */
+export const nodeTransactions = perStore<Transactions>()

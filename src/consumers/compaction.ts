@@ -6,12 +6,12 @@
 
 import type { FencingToken, NewValue } from '../core/calls/writer.js'
 import { positionOf } from '../core/codec/checkpoint.js'
-import type { StoreContext } from '../core/context.js'
+import type { StoreContext, WriterContext } from '../core/context.js'
 import { Mutex } from '../core/loop/mutex.js'
 import { stringifyJson } from '../core/loop/platform.js'
 import { type FilterTerms, withoutTerms } from '../folds/snapshots/filter-terms.js'
-import type { ConsumerContext } from './context.js'
 import { applyNote, erasePeriods } from './ownership/handover.js'
+import { consumerOwners } from './ownership/owners.js'
 import { withoutDeleted } from './state/erasure.js'
 import { countExpiredOfKey, type KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
@@ -27,31 +27,33 @@ import {
   readSummarizedKeys,
 } from './state/records.js'
 
-export async function passDeletedEvents(context: ConsumerContext): Promise<void> {
-  const { state, owners } = context
+export async function passDeletedEvents(context: WriterContext): Promise<void> {
+  const { state } = context
   // One consumer's keys are checked at a time, or the requests could time out behind each other.
   const checking = new Mutex()
   const pass = async (name: string): Promise<void> => {
     const isRunning = await askOwner(context, name)
     // An owner that has not replied may still save a trace.
-    const isSilent = !isRunning && (await owners.mayHaveOwner(name))
+    const isSilent = !isRunning && (await consumerOwners(context).mayHaveOwner(name))
     if (isSilent || !(await checking.run(() => isErased(context, name, isRunning))))
-      await owners.overrule(name, (tokens) => rewrite(context, name, tokens))
+      await consumerOwners(context).overrule(name, (tokens) => rewrite(context, name, tokens))
   }
   // All owners of a page are asked at once, so that the timeouts of a frozen process do not add up.
   for await (const page of state.list('consumer', ''))
     await Promise.all(page.map(({ name }) => pass(name)))
   await removeOrphans(state, '')
-  await owners.eraseRequests()
+  await consumerOwners(context).eraseRequests()
 }
 
 /** Asks the owner to save a key again, or all of its unsaved keys. Returns whether it has done so. */
-const askOwner = ({ owners }: ConsumerContext, name: string, key?: string): Promise<boolean> =>
-  owners.ask(name, 'passDeleted', key).then(Boolean, () => false)
+const askOwner = (context: WriterContext, name: string, key?: string): Promise<boolean> =>
+  consumerOwners(context)
+    .ask(name, 'passDeleted', key)
+    .then(Boolean, () => false)
 
 /** Returns false if a trace is stored that no running owner removes. */
 async function isErased(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   isRunning: boolean,
 ): Promise<boolean> {
@@ -99,15 +101,15 @@ async function* outdatedKeys(
  * also has to load the records if it reconnects to another writer.
  */
 async function rewrite(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   tokens: readonly FencingToken[],
 ): Promise<void> {
-  const { state, owners } = context
+  const { state } = context
   const consumer = await readRecord(state, name)
   if (consumer === undefined) return
   const dependsOn = await state.dependsOn('consumer', name)
-  const owner = owners.revoked(name, consumer.owner)
+  const owner = consumerOwners(context).revoked(name, consumer.owner)
   const save = (fields: Partial<ConsumerRecord>, keys: readonly NewValue[] = []) => {
     const value = encodeConsumer({ ...consumer, owner, ...fields })
     return state.commit([...keys, { kind: 'consumer', name, value, dependsOn }], tokens)
@@ -143,10 +145,8 @@ function expiredOf(
  * Erases from consumers' saved filters the terms that only deleted events had. That is safe for a stopped consumer,
  * because `consume()` passes its filters at each start. Running consumers and pull consumers keep their filters.
  */
-export async function eraseFilterTerms(
-  { state, owners }: ConsumerContext,
-  terms: FilterTerms,
-): Promise<void> {
+export async function eraseFilterTerms(context: WriterContext, terms: FilterTerms): Promise<void> {
+  const { state } = context
   for await (const page of state.list('consumer', '')) {
     for (const { name, value } of page) {
       const record = decodeConsumer(value)
@@ -157,9 +157,9 @@ export async function eraseFilterTerms(
       if (erased.length === 0) continue
       const isInUse =
         record.pull !== undefined ||
-        owners.names.includes(name) ||
-        owners.isChanging(name) ||
-        (await owners.runsElsewhere(name))
+        consumerOwners(context).names.includes(name) ||
+        consumerOwners(context).isChanging(name) ||
+        (await consumerOwners(context).runsElsewhere(name))
       const next = encodeConsumer({ ...record, filters: withoutTerms(record.filters, erased) })
       if (isInUse || !(await state.replace('consumer', name, value, next)))
         terms.keep({ kind: 'consumer', name }, erased)

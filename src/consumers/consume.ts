@@ -12,6 +12,7 @@
 //
 // docs/internals/consumers.md follows one failed event through these files.
 
+import { bucketDurability } from '../bucket/store/durability.js'
 import type { StoreContext } from '../core/context.js'
 import { closed, consumerRunning, hasCode, readOnly } from '../core/errors/errors.js'
 import { channels, tracedWithoutResult } from '../core/health/telemetry.js'
@@ -29,6 +30,7 @@ import type { Handler } from './job.js'
 import { NewestDelivery } from './newest-delivery.js'
 import { refuseWithoutFilter } from './omissions.js'
 import { consumerName, consumerOptions, handlerOf } from './options.js'
+import { ownConsumers } from './own.js'
 import { Worker } from './pull/worker.js'
 import { newOwner, pinnedStart } from './run/start.js'
 import { readRecord } from './state/records.js'
@@ -53,20 +55,20 @@ export async function consume(
   refuseWrittenDue(given.due, filters, context.session.conversions)
   const options = {
     ...given,
-    durability: context.durability.resolveForDelivery(given.durability),
+    durability: bucketDurability(context).resolveForDelivery(given.durability),
   }
-  const { session, info, ownConsumers, shutdown } = context
+  const { access, session, info, shutdown } = context
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)
   if (shutdown.isClosing) throw closed()
   if (info.readOnly) throw readOnly()
   options.signal?.throwIfAborted()
-  if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
+  if (ownConsumers(context).has(name)) throw consumerRunning(name, pid, 'here')
   // With `from: 'now'`, the start is fixed here, so that events appended while the consumer starts are delivered.
   const present = options.start === undefined ? undefined : resolveStart(context, options.start)
   // Reserve the name before the first `await`, so that a second call of `consume()` is refused.
-  ownConsumers.set(name, options.distribute ? 'worker' : 'handler')
-  const onEnd = (): void => void ownConsumers.delete(name)
+  ownConsumers(context).set(name, options.distribute ? 'worker' : 'handler')
+  const onEnd = (): void => void ownConsumers(context).delete(name)
   try {
     // Wait for earlier calls of this store. One of them may be a reset, which needs the consumer to be stopped.
     const [resolved] = await Promise.all([
@@ -74,7 +76,9 @@ export async function consume(
       context.order.settled(),
     ])
     const start =
-      session.isRemote && resolved !== undefined ? await pinnedStart(context, resolved) : resolved
+      access.mode === 'connected' && resolved !== undefined
+        ? await pinnedStart(context, resolved)
+        : resolved
     if (match === undefined) refuseWithoutFilter(name, await readRecord(context.state, name))
     const owner = newOwner()
     const startsAfresh = Object(rawOptions)[STARTS_AFRESH] === true

@@ -26,6 +26,7 @@ import {
 import { isImpersonal, withReadableError } from './encrypted-errors.js'
 import { seenLoss } from './missed.js'
 import { consumerName } from './options.js'
+import { ownConsumers } from './own.js'
 import { listParked } from './parked.js'
 import { parkedEvent, parkedOptions } from './parked-arguments.js'
 import { createConsumer, receiveEvents, settleEvents } from './pull/client.js'
@@ -33,13 +34,13 @@ import { MAX_NAMES } from './revealing.js'
 import { knownRecord } from './state/records.js'
 
 export function consumersOf(context: StoreContext): Consumers {
-  const { session, state, order, ownConsumers } = context
+  const { session, state, order } = context
   const writer = (): Writer => {
     session.refuseIfClosed()
     return context.writer
   }
   const stopped = (name: string): string => {
-    if (ownConsumers.has(name)) throw consumerRunning(name, pid, 'here')
+    if (ownConsumers(context).has(name)) throw consumerRunning(name, pid, 'here')
     return name
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>

@@ -2,17 +2,19 @@
 // from its saved record.
 
 import { positionOf } from '../core/codec/checkpoint.js'
+import type { WriterContext } from '../core/context.js'
 import { limitExceeded } from '../core/errors/errors.js'
 import { countMissed } from '../core/read/missed.js'
 import { readHead } from '../core/read/single-events.js'
 import { writtenFilters } from '../core/read/written-filters.js'
 import type { ConsumerInfo } from '../types/index.js'
-import type { ConsumerContext } from './context.js'
 import { shownDue } from './due.js'
 import { isImpersonal } from './encrypted-errors.js'
 import { readLosses } from './ownership/handover.js'
+import { consumerOwners } from './ownership/owners.js'
 import { type OwnerProgress, progressOf } from './progress.js'
 import { settingsOf } from './pull/options.js'
+import { pullConsumers } from './pull/pull-consumers.js'
 import { MAX_NAMES, revealErrors } from './revealing.js'
 import { shownError } from './state/erasure.js'
 import { type ConsumerRecord, decodeConsumer, readKeys } from './state/records.js'
@@ -25,7 +27,7 @@ const savedMissed = ({ missed = 0, after }: ConsumerRecord): OwnerProgress['miss
 })
 
 async function savedProgress(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   record: ConsumerRecord,
 ): Promise<OwnerProgress> {
@@ -45,7 +47,7 @@ async function savedProgress(
 
 /** Describes each of the named consumers. The result has undefined for an unknown name. */
 export async function consumerInfos(
-  context: ConsumerContext,
+  context: WriterContext,
   names: readonly string[],
 ): Promise<(ConsumerInfo | undefined)[]> {
   if (names.length > MAX_NAMES) throw limitExceeded('names', 'consumers', MAX_NAMES, names.length)
@@ -63,7 +65,7 @@ export async function consumerInfos(
 }
 
 async function errorOf(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   consumer: ConsumerRecord,
   { error, failed }: OwnerProgress,
@@ -77,19 +79,22 @@ async function errorOf(
 }
 
 async function infoOf(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   record: ConsumerRecord,
   head: number,
 ): Promise<ConsumerInfo> {
-  const { session, owners, pullConsumers } = context
+  const { session } = context
   const { filters, order, due, pull } = record
   // The mark is read first, so that the count includes every loss that the mark covers.
   const { mark, acknowledged } = await readLosses(context, name, record)
-  const { value: own, problem: ofOwner } = (await owners.ask(name, 'progress')) ?? {}
+  const { value: own, problem: ofOwner } =
+    (await consumerOwners(context).ask(name, 'progress')) ?? {}
   const progress = own ?? (await savedProgress(context, name, record))
   const { position, done, missed, unfinished, parked, paused, nextDueAt } = progress
-  const running = own ? !pullConsumers.isIdle(name) : await owners.runsElsewhere(name)
+  const running = own
+    ? !pullConsumers(context).isIdle(name)
+    : await consumerOwners(context).runsElsewhere(name)
   const { errorSummary, wait } = progress
   const saved = await errorOf(context, name, record, progress)
   const [error] = isImpersonal(saved)

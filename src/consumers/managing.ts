@@ -4,6 +4,7 @@
 import { appendAsWriter } from '../core/append/own-append.js'
 import type { Call, Effect } from '../core/calls/writer.js'
 import { positionOf } from '../core/codec/checkpoint.js'
+import type { WriterContext } from '../core/context.js'
 import { describe } from '../core/errors/describe.js'
 import { hasCode, invalidArgument, isOutdatedDecision, notParked } from '../core/errors/errors.js'
 import { unlessAborted } from '../core/loop/abort.js'
@@ -18,13 +19,14 @@ import type {
   ResetRequest,
   UnparkedKeys,
 } from './calls.js'
-import type { ConsumerContext } from './context.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
 import { applyNote, noteOfStart, removeHandover } from './ownership/handover.js'
 import { lossNotes } from './ownership/loss-notes.js'
+import { consumerOwners } from './ownership/owners.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
+import { pullConsumers } from './pull/pull-consumers.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
 import type { KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
@@ -42,47 +44,52 @@ import { valuesOf } from './state/saving.js'
 import { ConsumerState } from './state/state.js'
 
 export async function hold(
-  { owners, pullConsumers }: ConsumerContext,
+  context: WriterContext,
   { name, owner }: HoldRequest,
   call: OwnerCall,
 ): Promise<void> {
-  await pullConsumers.stopIfIdle(name)
-  return owners.hold(consumerName(name), owner, call)
+  await pullConsumers(context).stopIfIdle(name)
+  return consumerOwners(context).hold(consumerName(name), owner, call)
 }
 
-export function save({ owners }: ConsumerContext, saved: OwnerCommit): Promise<void> {
-  return owners.commit(saved.name, saved.holding, valuesOf(saved.name, saved))
+export function save(context: WriterContext, saved: OwnerCommit): Promise<void> {
+  return consumerOwners(context).commit(saved.name, saved.holding, valuesOf(saved.name, saved))
 }
 
-export function noteHandover({ state, owners }: ConsumerContext, note: NamedNote): Promise<void> {
-  return owners.inOrder(() => applyNote(state, note))
+export function noteHandover(context: WriterContext, note: NamedNote): Promise<void> {
+  const { state } = context
+  return consumerOwners(context).inOrder(() => applyNote(state, note))
 }
 
-export async function flush({ owners }: ConsumerContext, name: string): Promise<void> {
-  await owners.ask(name, 'saved')
+export async function flush(context: WriterContext, name: string): Promise<void> {
+  await consumerOwners(context).ask(name, 'saved')
 }
 
 /** Makes all running consumers save. Errors are ignored here, because each owner handles its own failed saves. */
-export async function saveAll({ owners }: ConsumerContext): Promise<void> {
-  await Promise.allSettled(owners.names.map((name) => owners.ask(name, 'saved')))
+export async function saveAll(context: WriterContext): Promise<void> {
+  await Promise.allSettled(
+    consumerOwners(context).names.map((name) => consumerOwners(context).ask(name, 'saved')),
+  )
 }
 
 /** Waits until a consumer has handled the log up to a position. Returns false if it is not running, or stops first. */
 export async function awaitPosition(
-  { owners }: ConsumerContext,
+  context: WriterContext,
   { name, position }: AwaitedPosition,
   { signal }: Call,
 ): Promise<boolean> {
   return (
     (await unlessAborted(
-      owners.ask(name, 'upTo', position).catch(() => undefined),
+      consumerOwners(context)
+        .ask(name, 'upTo', position)
+        .catch(() => undefined),
       signal,
     )) !== undefined
   )
 }
 
 export async function retry(
-  context: ConsumerContext,
+  context: WriterContext,
   parked: ParkedKey<string | undefined>,
   effect: Effect,
 ): Promise<UnparkedKeys> {
@@ -91,7 +98,7 @@ export async function retry(
 }
 
 export async function skip(
-  context: ConsumerContext,
+  context: WriterContext,
   parked: ParkedKey,
   effect: Effect,
 ): Promise<UnparkedKeys> {
@@ -107,7 +114,7 @@ export async function skip(
 }
 
 async function savedKey(
-  { state }: ConsumerContext,
+  { state }: WriterContext,
   { name, key = '' }: ParkedKey<string | undefined>,
 ): Promise<KeyRecord | undefined> {
   const { since = '' } = (await readRecord(state, name)) ?? {}
@@ -116,7 +123,7 @@ async function savedKey(
 
 /** Says what has become of an event that a call has named, and that is not parked. */
 async function refusalOf(
-  context: ConsumerContext,
+  context: WriterContext,
   parked: ParkedKey<string | undefined>,
 ): Promise<Error> {
   const { name, position = 0 } = parked
@@ -129,7 +136,7 @@ const UNPARK_MS = 5000
 
 /** Retries or skips the events that are parked now, whether the consumer runs or not. */
 async function unpark(
-  context: ConsumerContext,
+  context: WriterContext,
   how: 'retry' | 'skip',
   parked: ParkedKey<string | undefined>,
   effect: Effect,
@@ -150,10 +157,12 @@ async function unpark(
     return { keys: Math.max(Number(changed), only.count), running, only }
   }
   for (let until: number | undefined; ; await wait(50)) {
-    const mayRun = context.owners.names.includes(name) || (await context.owners.runsElsewhere(name))
+    const mayRun =
+      consumerOwners(context).names.includes(name) ||
+      (await consumerOwners(context).runsElsewhere(name))
     // An owner whose save fails has still made the change in memory, and may save it later. So the outcome is unknown.
-    const reply = await context.owners.ask(name, how, key, only).catch(throwUnknown)
-    if (reply !== undefined) return result(reply.value, !context.pullConsumers.isIdle(name))
+    const reply = await consumerOwners(context).ask(name, how, key, only).catch(throwUnknown)
+    if (reply !== undefined) return result(reply.value, !pullConsumers(context).isIdle(name))
     // An owner that has not replied may have made the change.
     if (mayRun) isFirst = false
     // The saved index may count parked keys that no longer exist. Retrying all keys rebuilds it.
@@ -176,11 +185,11 @@ async function unpark(
 
 /** Replaces a stopped consumer's record by one with a new checkpoint, and discards its waiting keys and timers. */
 export function reset(
-  context: ConsumerContext,
+  context: WriterContext,
   { name, start, isAgain, discards, since }: ResetRequest,
   effect: Effect,
 ): Promise<void> {
-  return context.pullConsumers.whileStopped(name, async (tokens) => {
+  return pullConsumers(context).whileStopped(name, async (tokens) => {
     const old = await readRecord(context.state, name).catch(nullIfLost)
     if (old === undefined) throw await unknownConsumer(context.state, name)
     if (old?.isExternal) {
@@ -193,7 +202,7 @@ export function reset(
     // The id makes a repeated call append no second event.
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
     const { order = 'entity', filters = [], due, pull } = old ?? {}
-    const owner = context.owners.revoked(name, old?.owner)
+    const owner = consumerOwners(context).revoked(name, old?.owner)
     // The new `since` invalidates all records of waiting keys at once.
     const record = encodeConsumer({ after, order, filters, due, since, pull, owner })
     const note = await noteOfStart(context, filters, after)
@@ -212,8 +221,8 @@ export function reset(
   })
 }
 
-export function remove(context: ConsumerContext, name: string, effect: Effect): Promise<boolean> {
-  return context.pullConsumers.whileStopped(name, async (tokens) => {
+export function remove(context: WriterContext, name: string, effect: Effect): Promise<boolean> {
+  return pullConsumers(context).whileStopped(name, async (tokens) => {
     if ((await readRecord(context.state, name).catch(nullIfLost)) === undefined) return false
     await effect.commit([{ kind: 'consumer', name, value: undefined, dependsOn: -1 }], true, tokens)
     await removeLeftovers(context, name, undefined)
@@ -228,7 +237,7 @@ function throwUnknown(error: unknown): never {
 
 /** Finds the parked events of one key, or of all. */
 async function selectParked(
-  context: ConsumerContext,
+  context: WriterContext,
   { name, key }: ParkedKey<string | undefined>,
 ): Promise<ParkedSelection> {
   await flush(context, name)
@@ -244,14 +253,14 @@ async function selectParked(
 
 /** Loads the state of a stopped consumer for a change, and prevents the consumer from starting meanwhile. */
 function changeStopped<T>(
-  context: ConsumerContext,
+  context: WriterContext,
   name: string,
   { fencingTokens }: Effect,
   change: (state: ConsumerState) => Promise<T>,
 ): Promise<T> {
-  return context.owners.whileStopped(name, async (tokens) => {
+  return consumerOwners(context).whileStopped(name, async (tokens) => {
     const stored = await knownRecord(context.state, name)
-    const record = { ...stored, owner: context.owners.revoked(name, stored.owner) }
+    const record = { ...stored, owner: consumerOwners(context).revoked(name, stored.owner) }
     const state = ConsumerState.ofStopped(
       context,
       name,
@@ -271,7 +280,7 @@ function changeStopped<T>(
  * node can take the lease meanwhile, and let a run start. So this stops if the consumer's `record` changes.
  */
 async function removeLeftovers(
-  { state }: ConsumerContext,
+  { state }: WriterContext,
   name: string,
   record: Uint8Array | undefined,
 ): Promise<void> {

@@ -3,13 +3,14 @@
 // The count of missed events can fall, so it does not identify a loss. An acknowledgement names the consumer's loss mark
 // instead, which every loss raises. See docs/internals/problems.md.
 
+import type { WriterContext } from '../core/context.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { integer } from '../core/validate/options.js'
 import type { SeenLoss } from './calls.js'
-import type { ConsumerContext } from './context.js'
 import { consumerInfos } from './info.js'
 import { consumerName } from './options.js'
 import { applyNote, readLosses } from './ownership/handover.js'
+import { consumerOwners } from './ownership/owners.js'
 import { knownRecord } from './state/records.js'
 
 export const seenLoss = (name: unknown, lossMark: unknown): SeenLoss => ({
@@ -17,8 +18,8 @@ export const seenLoss = (name: unknown, lossMark: unknown): SeenLoss => ({
   lossMark: integer(lossMark, 'lossMark', 0, Number.MAX_SAFE_INTEGER),
 })
 
-export async function acknowledgeMissed(context: ConsumerContext, given: SeenLoss): Promise<void> {
-  const { state, owners } = context
+export async function acknowledgeMissed(context: WriterContext, given: SeenLoss): Promise<void> {
+  const { state } = context
   const { name, lossMark } = seenLoss(given?.name, given?.lossMark)
   const record = await knownRecord(state, name)
   const [info] = await consumerInfos(context, [name])
@@ -30,5 +31,5 @@ export async function acknowledgeMissed(context: ConsumerContext, given: SeenLos
     )
   if (lossMark < mark || info?.lossMark === undefined) return
   const note = { acknowledged: { mark, missed: info.missed }, damagedAt }
-  await owners.inOrder(() => applyNote(state, { name, since: record.since, note }))
+  await consumerOwners(context).inOrder(() => applyNote(state, { name, since: record.since, note }))
 }

@@ -17,7 +17,7 @@ export class NewestDelivery {
 
   /** Wraps a handler to note its events. Only a server's log can be replaced, so other stores need not. */
   noting(handler: Handler): Handler {
-    if (!this.#context.session.isRemote) return handler
+    if (this.#context.access.mode !== 'connected') return handler
     return (event, delivery) => {
       if (event.position > this.#position) {
         this.#position = event.position

@@ -1,13 +1,13 @@
 // Decrypts impersonal error messages for callers without keys. The writer of a shared directory is a thread that has
 // none, so it asks the programs that have them. Any other writer without keys can ask only a consumer's owner.
 
-import type { StoreContext } from '../core/context.js'
+import type { StoreContext, WriterContext } from '../core/context.js'
 import { limitExceeded } from '../core/errors/errors.js'
 import { aborted } from '../core/loop/abort.js'
 import { within } from '../core/loop/time.js'
 import { OFFER_REVEALING, type RevealingCall, type SavedErrors } from './calls.js'
-import type { ConsumerContext } from './context.js'
 import { isImpersonal, revealed, VAULT_MS } from './encrypted-errors.js'
+import { consumerOwners } from './ownership/owners.js'
 
 /** The most consumers, or messages, in one call. */
 export const MAX_NAMES = 1024
@@ -22,7 +22,7 @@ export function offerRevealing({ session, writer }: StoreContext): void {
 }
 
 export async function takeOffer(
-  { session }: ConsumerContext,
+  { session }: WriterContext,
   _: undefined,
   call: RevealingCall,
 ): Promise<void> {
@@ -33,13 +33,15 @@ export async function takeOffer(
 }
 
 export async function revealErrors(
-  { session, owners }: ConsumerContext,
+  context: WriterContext,
   { name, errors }: SavedErrors,
 ): Promise<readonly string[]> {
+  const { session } = context
   if (errors.length > MAX_NAMES) throw limitExceeded('errors', 'entries', MAX_NAMES, errors.length)
   if (session.keys !== undefined) return revealed(session.keys, errors)
   const open = [...(offers.get(session) ?? [])]
-  if (open.length === 0) return (await owners.ask(name, 'reveal', errors))?.value ?? errors
+  if (open.length === 0)
+    return (await consumerOwners(context).ask(name, 'reveal', errors))?.value ?? errors
   // All are asked at once, because a program may be frozen, or cut off from the vault.
   const answers = open.map(async (call) => {
     const shown = await call.ask?.({ name, errors })

@@ -1,6 +1,5 @@
-// Syncs and closes a store, after waiting for the writing calls that were made before.
+// Closes a store, after waiting for the writing calls that were made before.
 
-import { SYNC } from './calls/calls.js'
 import { noteClosing } from './closing.js'
 import type { StoreContext } from './context.js'
 import { fromNative } from './errors/errors.js'
@@ -8,20 +7,6 @@ import { logLeftBehind } from './health/conditions.js'
 import { channels, traced } from './health/telemetry.js'
 import { within } from './loop/time.js'
 import { TIMEOUTS } from './loop/timeouts.js'
-
-/** Resolves when the writer has all earlier appends, and all other earlier writing calls have settled. */
-export async function afterEarlierWrites({ session, queue, order }: StoreContext): Promise<void> {
-  session.refuseIfClosed()
-  const handedOver = queue.handedOver()
-  await order.settled()
-  await handedOver
-  await queue.notResent()
-}
-
-export async function syncStore(context: StoreContext): Promise<void> {
-  await afterEarlierWrites(context)
-  await context.writer.call(SYNC, undefined)
-}
 
 export function closeStore(context: StoreContext): Promise<void> {
   const { path } = context
@@ -33,7 +18,7 @@ export function closeStore(context: StoreContext): Promise<void> {
 }
 
 async function closeContext(context: StoreContext): Promise<void> {
-  const { session, queue, info, state, writer } = context
+  const { access, session, queue, info, state, writer } = context
   session.health.close()
   writer.beginClosing()
   queue.declarations.isClosing = true
@@ -52,7 +37,7 @@ async function closeContext(context: StoreContext): Promise<void> {
   await context.order.settled()
   await context.shutdown.last?.()
   await state.settled()
-  if (writer.isOverRpc) await queue.drained()
+  if (access.mode !== 'embedded') await queue.drained()
   try {
     await writer.close().finally(async () => {
       const foreign = await native.close()

@@ -2,7 +2,7 @@
 
 import type { Damage, Recovery } from '../types/index.js'
 import { toDamage } from './errors/errors.js'
-import { parseJson, stringifyJson } from './loop/platform.js'
+import { dateNow, parseJson, stringifyJson } from './loop/platform.js'
 import type { Session } from './read/session.js'
 
 export interface Info {
@@ -18,6 +18,8 @@ export interface Info {
 export type WriterInfo = Pick<Info, 'readOnly' | 'isNode' | 'recovery'>
 
 export class StoreInfo {
+  /** When this store was opened, in milliseconds since 1970. */
+  readonly openedAt = dateNow()
   readonly #session: Session
   readonly #ofWriter: (() => WriterInfo) | undefined
   #text = ''

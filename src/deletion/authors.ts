@@ -22,7 +22,6 @@ const AUTHORS = 'deletion/'
 /** Returns a view of the store whose deletions and redactions are attributed to the token named `by`. */
 export function withAuthor(context: StoreContext, by: string | undefined): StoreContext {
   const writer: Writer = {
-    isOverRpc: context.writer.isOverRpc,
     call: (declared, args, call) =>
       declared.name === DELETE.name
         ? (context.writer.call(DELETE, { ...(args as Removal), by }, call as never) as never)

@@ -1,17 +1,13 @@
 // Implements `delete()`, `redact()` and `undelete()`.
-//
-// The log is append-only, so removing data takes two steps. A deletion, a redaction or a retention rule (retention.ts)
-// first writes a tombstone, which hides the data from readers. A compaction (compact.ts) later purges it from the
-// files. The engine does both. This folder validates the calls, and handles what the engine does not understand: the
-// snapshots, projections, consumers and bucket that hold copies of the data. docs/internals/deletion.md explains the
-// design.
 
 import { stat } from 'node:fs/promises'
+import { bucketDurability } from '../bucket/store/durability.js'
 import { matchFilters } from '../core/append/conditions.js'
 import type { Slot } from '../core/calls/order.js'
 import type { Call, Effect } from '../core/calls/writer.js'
 import { readUuid, uuidBytes } from '../core/codec/uuid.js'
-import type { StoreContext } from '../core/context.js'
+import type { StoreContext, WriterContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { afterAppend, fromNative, invalidArgument, mayBeWritten } from '../core/errors/errors.js'
 import { channels, traced } from '../core/health/telemetry.js'
 import { offAbort, onAbort } from '../core/loop/abort.js'
@@ -46,7 +42,6 @@ import {
   UNDELETE_DRY_RUN,
   type Undeletion,
 } from './calls.js'
-import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
 import { projectionsAtRisk, withLostProjections } from './lost-projections.js'
 import { type DeletedWithRisk, refuseLosses, withLostStates } from './lost-states.js'
@@ -193,7 +188,7 @@ async function hide(
     return deleted
   }
   const run = (work: (slot: Slot) => Promise<Deleted>): Promise<Deleted> =>
-    context.durability.afterChange(() => order.run(work, { signal }))
+    bucketDurability(context).afterChange(() => order.run(work, { signal }))
   try {
     if (dryRun) return await remove(await order.run(async () => upTo, { signal }))
     if (archive === undefined) return await run(async (slot) => remove(await positionOf(slot)))
@@ -224,7 +219,7 @@ async function hide(
 
 /** The writer's side of `delete()` and `redact()`. A retried call returns the result of its first attempt. */
 export async function deleteHere(
-  context: DeletionContext,
+  context: WriterContext,
   removal: Removal,
   { fencingTokens }: Pick<Effect, 'fencingTokens'>,
   { signal, isRepeated = false }: Call,
@@ -292,11 +287,7 @@ export async function deleteHere(
   }
 }
 
-export function dryRunHere(
-  context: DeletionContext,
-  removal: Removal,
-  call: Call,
-): Promise<Deleted> {
+export function dryRunHere(context: WriterContext, removal: Removal, call: Call): Promise<Deleted> {
   return deleteHere(context, { ...removal, append: null }, { fencingTokens: [] }, call)
 }
 
@@ -306,7 +297,7 @@ export async function undeleteEvents(
   id: unknown,
   options: unknown,
 ): Promise<Deleted> {
-  const { path, order, writer, durability } = context
+  const { path, order, writer } = context
   const { partial = false, dryRun = false } = readFields(options ?? {}, 'options', [
     'partial',
     'dryRun',
@@ -317,12 +308,12 @@ export async function undeleteEvents(
   const undelete = () =>
     writer.call(UNDELETE, undeletion).finally(() => refreshProjections(context))
   return traced(channels.deletion, { path, kind: 'undelete' }, () =>
-    durability.afterChange(() => order.run(undelete)),
+    bucketDurability(context).afterChange(() => order.run(undelete)),
   )
 }
 
 export async function undeleteHere(
-  context: DeletionContext,
+  context: WriterContext,
   { id, partial }: Undeletion,
   { fencingTokens }: Effect,
   { isRepeated }: Call,
@@ -347,10 +338,7 @@ export async function undeleteHere(
   return resultOf(context, resultJson, atRisk)
 }
 
-export async function undeleteDryRunHere(
-  context: DeletionContext,
-  id: Uint8Array,
-): Promise<Deleted> {
+export async function undeleteDryRunHere(context: WriterContext, id: Uint8Array): Promise<Deleted> {
   const { addon } = context.session
   const { atRisk: _, ...restored } = parseJson(await addon.wouldUndelete(id)) as DeletedWithRisk
   const atRisk = addon.hasExpired ? await projectionsAtRisk(context) : []
@@ -359,7 +347,7 @@ export async function undeleteDryRunHere(
 
 /** Adds the lost states and projections to the engine's result. `wouldChange` is passed for a dry run. */
 async function resultOf(
-  context: DeletionContext,
+  context: WriterContext,
   text: string,
   atRisk: Parameters<typeof withLostProjections>[2],
   wouldChange?: Parameters<typeof withLostProjections>[3],
@@ -385,3 +373,10 @@ async function refuseExisting(path: string): Promise<void> {
 function optionalInteger(value: unknown, argument: string): number | undefined {
   return value === undefined ? undefined : integer(value, argument, 0, Number.MAX_SAFE_INTEGER)
 }
+
+/** Runs each undeletion of the writer, for a part that must know which events come back. */
+export const aroundUndeletion = perStore(
+  () =>
+    <T>(undelete: () => Promise<T>): Promise<T> =>
+      undelete(),
+)

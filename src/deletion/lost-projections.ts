@@ -1,10 +1,10 @@
 // Finds the projections whose state a deletion destroys. That happens when the saved state is the only record of
 // expired events, and may also contain deleted ones, so that it can be neither used nor rebuilt.
 
-import type { StoreContext } from '../core/context.js'
+import type { StoreContext, WriterContext } from '../core/context.js'
 import { EVERYTHING } from '../core/read/filter.js'
 import { countMissed } from '../core/read/missed.js'
-import type { FoldContext } from '../folds/context.js'
+import { projectionRegistry } from '../folds/projections/registry.js'
 import { isOutdated } from '../folds/snapshots/outdated.js'
 import { decodeHead, type SavedHead, STATES_OF_QUERIES } from '../folds/snapshots/saved-states.js'
 import { decodeStateRecord } from '../folds/state-records.js'
@@ -13,15 +13,12 @@ import type { Deleted } from '../types/index.js'
 export type StateAtRisk = Pick<SavedHead, 'name' | 'filters' | 'version' | 'deletionEpoch'>
 
 /** Returns the projections' valid states that are the only record of expired events, whether saved or in memory. */
-export async function projectionsAtRisk({
-  session,
-  state,
-  projections,
-}: FoldContext): Promise<readonly StateAtRisk[]> {
+export async function projectionsAtRisk(context: WriterContext): Promise<readonly StateAtRisk[]> {
+  const { session, state } = context
   const heads: StateAtRisk[] = []
   const { native } = session
   if (!native.hasExpired) return heads
-  for (const filters of projections.unsaved) {
+  for (const filters of projectionRegistry(context).unsaved) {
     const { deletionEpoch } = native
     if ((await countMissed(session, filters, {})) > 0)
       heads.push({ name: '(unnamed)', filters, version: native.newest(), deletionEpoch })

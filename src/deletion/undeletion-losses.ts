@@ -2,13 +2,13 @@
 // because others have expired.
 
 import { readUuid } from '../core/codec/uuid.js'
+import type { WriterContext } from '../core/context.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import { EVERYTHING } from '../core/read/filter.js'
 import { newestHeldAlone } from '../folds/snapshots/encrypted.js'
 import { isOutdated } from '../folds/snapshots/outdated.js'
 import { listSavedStates, STATES_OF_ENTITIES } from '../folds/snapshots/saved-states.js'
 import type { Deleted, Deletion } from '../types/index.js'
-import type { DeletionContext } from './context.js'
 import { deletionReading } from './deletions.js'
 import type { StateAtRisk } from './lost-projections.js'
 
@@ -18,7 +18,7 @@ const SKEW_MS = 60_000
 type Losses = Pick<Deleted, 'lostStates' | 'lostReadModels'>
 
 export async function lossesOfUndeletion(
-  context: DeletionContext,
+  context: WriterContext,
   id: Uint8Array,
   projections: readonly StateAtRisk[],
 ): Promise<Losses> {
@@ -30,7 +30,7 @@ export async function lossesOfUndeletion(
 }
 
 async function lossesOf(
-  context: DeletionContext,
+  context: WriterContext,
   id: Uint8Array,
   { at }: Deletion,
   projections: readonly StateAtRisk[],

@@ -119,3 +119,18 @@ export interface ProjectionReply {
   readonly hasBegun: boolean
   readonly outcome: RequestOutcome
 }
+
+export interface SnapshotSelection {
+  readonly entity: string
+  readonly version: number | undefined
+  readonly name: string | undefined
+}
+
+export const DELETE_SNAPSHOTS: CallDeclaration<SnapshotSelection, number> = {
+  name: 'deleteSnapshots',
+  action: 'snapshots.delete()',
+  right: 'append',
+  lasts: 'long',
+  writes: 'once',
+  decides: true,
+}

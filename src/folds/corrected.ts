@@ -47,7 +47,9 @@ export async function* correctionsOf(
 }
 
 export const refuseCorrected = (context: StoreContext, load: PlainLoad): Promise<void> =>
-  context.isLimited ? context.writer.call(REFUSE_CORRECTED, load) : refuseCorrectedIn(context, load)
+  context.access.isLimited
+    ? context.writer.call(REFUSE_CORRECTED, load)
+    : refuseCorrectedIn(context, load)
 
 /** Only a correction that covers an event of `reader` counts, so a limited token learns nothing of other tenants. */
 export async function refuseCorrectedIn(

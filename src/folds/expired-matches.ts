@@ -22,9 +22,12 @@ export async function expiredMatches(
   filters: readonly CheckedFilter[],
   range: { readonly after: number; readonly asOf?: number },
 ): Promise<'certain' | 'possible' | undefined> {
-  const { session, writer, isLimited } = context
+  const { session, writer, access } = context
   // Lost events count as expired, but their stubs say more about them. A limited client gets no count of expiries.
-  if (!isLimited && (session.native.expiries === 0 || !(await hasExpiredFact(context, filters))))
+  if (
+    !access.isLimited &&
+    (session.native.expiries === 0 || !(await hasExpiredFact(context, filters)))
+  )
     return undefined
   if ((await countMissed(session, filters, range)) > 0) {
     const purged = await countPurged(session, filters, range)
@@ -35,7 +38,7 @@ export async function expiredMatches(
   const isInDoubt =
     (range.asOf !== undefined &&
       (await countPurged(session, filters, { after: range.after })) > 0) ||
-    (isLimited === true && (await writer.call(MAY_OWN_PURGED, filters)))
+    (access.isLimited === true && (await writer.call(MAY_OWN_PURGED, filters)))
   return isInDoubt ? 'possible' : undefined
 }
 

@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto'
 import type { NativeExpiry, NativeFound } from '../core/addon/binding.js'
+import { perStore } from '../core/context.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import type { Session } from '../core/read/session.js'
 
@@ -44,3 +45,10 @@ export async function spare(
 ): Promise<void> {
   if (!isDeadline) await expiry.spare(session.specOf(filters, { after }))
 }
+
+/** Runs a change while no retention rule of the writer expires events. */
+export const whileNothingExpires = perStore(
+  () =>
+    <T>(change: () => Promise<T>): Promise<T> =>
+      change(),
+)

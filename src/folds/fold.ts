@@ -1,10 +1,4 @@
 // Validates and applies folds.
-//
-// An event-sourced program has no stored current state. It computes one by applying events to an initial state, and a
-// fold says how. This folder builds three calls on that: `load()` computes a state once (load.ts), `execute()` also
-// appends the events that a decision returns (commands/), and `project()` keeps a state up to date (projection.ts).
-// Most of the other files save states so that long histories load quickly, and keep those states correct when events
-// are deleted, expire or are erased. docs/internals/folds.md explains the design.
 
 import { describe } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'

@@ -35,7 +35,7 @@ const isCorrectable = (key: StateKey): boolean =>
 
 /** Returns the newest valid snapshot for each lookup, or null where there is none. */
 export async function findStates(
-  { session, state, isLimited }: StoreContext,
+  { session, state, access }: StoreContext,
   input: Pick<FoldInput<never>, 'entity' | 'isWithin'>,
   wanted: readonly SnapshotLookup[],
   { asOf, signal }: Bounds,
@@ -48,7 +48,8 @@ export async function findStates(
     let best: ValidSnapshot | null =
       recent && (await isValid(recent)) ? { offset: recent.version } : null
     // A limited token may not read the state log.
-    let saved = (mayBeSaved || best === null) && !isLimited ? state.snapshotNow(key) : undefined
+    let saved =
+      (mayBeSaved || best === null) && !access.isLimited ? state.snapshotNow(key) : undefined
     if (saved === null) saved = await state.get('snapshot', key).catch(() => undefined)
     const head = saved && decodeHead(saved)
     if (saved && head && head.version > (best?.offset ?? -2) && (await isValid(head)))

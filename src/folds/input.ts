@@ -36,6 +36,7 @@ import type {
 import { REFUSE_LOST_STATE } from './calls.js'
 import type { StateKeys } from './encrypted-states.js'
 import { expiredMatches } from './expired-matches.js'
+import { programNeeds } from './needs.js'
 import { lossAmong, newestExpired, newestNeeded } from './snapshots/expired.js'
 import { keyOfEntity, keyOfFilters, type StateKey } from './snapshots/saved-states.js'
 
@@ -204,7 +205,7 @@ export class EntityInput<E extends EventType> extends Input<E> implements FoldIn
   }
 
   noteNeed(fold: string | undefined): Promise<unknown> | undefined {
-    return this.context.needs.ofStream(fold, this.entity, this.facts)
+    return programNeeds(this.context).ofStream(fold, this.entity, this.facts)
   }
 
   async hiddenAfter(version: number, { asOf }: Bounds): Promise<TetralogError | undefined> {
@@ -312,14 +313,20 @@ export class MatchInput<E extends EventType> extends Input<E> implements FoldInp
 
   /** A load by a fold without a name may be a single report, which must not keep events for ever. */
   noteNeed(fold: string | undefined, isCommand: boolean): Promise<unknown> | undefined {
-    const { needs, writer } = this.context
+    const { writer } = this.context
     if (fold === undefined)
-      return isCommand ? needs.ofFilters('query', fold, this.filters) : undefined
+      return isCommand
+        ? programNeeds(this.context).ofFilters('query', fold, this.filters)
+        : undefined
     const key = this.stateKey(fold)
-    if (needs.projected.size > 0 && needs.projected.has(key)) return undefined
-    return needs.ofFilters('query', fold, this.filters, async () => {
+    if (
+      programNeeds(this.context).projected.size > 0 &&
+      programNeeds(this.context).projected.has(key)
+    )
+      return undefined
+    return programNeeds(this.context).ofFilters('query', fold, this.filters, async () => {
       const found = await writer.call(REFUSE_LOST_STATE, { key, hasState: true })
-      if (found !== undefined) needs.projected.add(key)
+      if (found !== undefined) programNeeds(this.context).projected.add(key)
       return found !== undefined
     })
   }

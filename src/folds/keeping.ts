@@ -13,7 +13,7 @@ import { DEFAULT_REVISION, fingerprintOf } from './fingerprint.js'
 import { findStates } from './history.js'
 import { type FoldInput, MatchInput, type StateAtOffset } from './input.js'
 import { assertSavable } from './invariants.js'
-import { EventSizes, type RecentState, type Stamp } from './recent-states.js'
+import { EventSizes, type RecentState, recentStates, type Stamp } from './recent-states.js'
 import { retainedBy } from './retained.js'
 import { RECENT_EVENTS } from './snapshots/finding.js'
 import type { SnapshotOrigin } from './snapshots/outdated.js'
@@ -105,11 +105,11 @@ export function keepState<S, E extends EventType>(
   loaded.unsaved = recent.unsaved
   loaded.events = recent.events
   const clone = cloneToFold(loaded.state)
-  if (clone === undefined) return void context.recentStates.delete(recent.key)
+  if (clone === undefined) return void recentStates(context).delete(recent.key)
   // The cached copy needs its own `sizes`, because `retainedBy()` may reset them, while a command continues with the
   // original state, whose strings still retain their events.
   const kept = { ...recent, state: clone.state, sizes: new EventSizes(loaded.sizes) }
-  context.recentStates.set(kept, retainedBy(kept.state, clone, kept.sizes))
+  recentStates(context).set(kept, retainedBy(kept.state, clone, kept.sizes))
 }
 
 /** Saves a state in the background. After a failure, the next attempt comes after another `snapshotEvery` events. */
@@ -125,7 +125,7 @@ export function saveIfDue<S, E extends EventType>(
   if (!isDue(fold, recent.unsaved) || !isUndisturbed(context, stamp)) return
   recent.unsaved = 0
   recent.events = Number.POSITIVE_INFINITY
-  if (!context.maySaveState || context.info.readOnly) return
+  if (!context.access.maySaveState || context.info.readOnly) return
   const failed = unsavable.get(context.session)?.get(key)
   if (failed !== undefined && !isWorthRetrying(failed, recent)) return
   const name = fold.name as string
@@ -145,7 +145,7 @@ export function saveIfDue<S, E extends EventType>(
       fold: name,
       bytes,
       dependsOn,
-      openedAt: context.openedAt,
+      openedAt: context.info.openedAt,
     })
     const unregister = context.shutdown.add('projections', () => saved)
     saved.then(unregister, unregister)

@@ -1,5 +1,6 @@
 // Implements `load()`, and the loading that `execute()` and `project()` share with it.
 
+import { isClient } from '../core/access.js'
 import { markAsOfFold } from '../core/append/conditions.js'
 import type { StoreContext } from '../core/context.js'
 import { unlessReadAborted } from '../core/loop/stalled-calls.js'
@@ -15,6 +16,7 @@ import { checkWindow, type Window } from '../core/read/window.js'
 import { boolean, readFields } from '../core/validate/options.js'
 import type { FindHidden } from '../emmett/adapter-keys.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../types/index.js'
+import { contention } from './commands/contention.js'
 import type { SharedLock } from './commands/shared-lock.js'
 import { refuseCorrected } from './corrected.js'
 import { hasErased } from './encrypted-states.js'
@@ -30,7 +32,7 @@ import {
   MatchInput,
 } from './input.js'
 import { type FoldedState, keepState } from './keeping.js'
-import { EventSizes, type Stamp } from './recent-states.js'
+import { EventSizes, recentStates, type Stamp } from './recent-states.js'
 import { askServer, CONTENDED, type History, type HistoryRequest } from './remote-history.js'
 import { skipExpired } from './snapshots/expired.js'
 import {
@@ -117,23 +119,28 @@ export async function loadState<S, E extends EventType>(
     await declarations.whenChecked(input.filters, 'over', bounds.signal)
   const { native } = context.session
   const isCorrectable = fold.name !== undefined && input.entity !== undefined
-  let stamp = context.connection
+  let stamp = isClient(context.access)
     ? knownStamp(context, 0)
     : (stampNow(context, isCorrectable) ?? (await readStamp(context, isCorrectable)))
   const candidates = candidatesOf(context, fold, input)
   const wanted = candidates.map((one) => one.wanted)
-  const request = context.connection && requestOf(fold, input, wanted, bounds, command)
+  const request = isClient(context.access)
+    ? requestOf(fold, input, wanted, bounds, command)
+    : undefined
   const sent =
     request &&
     (await unlessReadAborted(context.session, askServer(context, request), bounds.signal))
   const mayYield = command?.lock?.isRequested === false
-  if (sent === CONTENDED || (mayYield && sent === undefined && context.contention.has(input.key))) {
+  if (
+    sent === CONTENDED ||
+    (mayYield && sent === undefined && contention(context).has(input.key))
+  ) {
     await command?.lock?.join()
     return loadState(context, fold, input, bounds, partial, command)
   }
 
   // A server sends a limited token no history of an entity that has a correction.
-  if (context.isLimited && !sent && fold.name !== undefined && input.entity !== undefined) {
+  if (context.access.isLimited && !sent && fold.name !== undefined && input.entity !== undefined) {
     const revision = fold.upgrade === undefined ? (fold.revision ?? DEFAULT_REVISION) : undefined
     const plain = { entity: input.entity, fold: fold.name, revision, asOf: bounds.asOf }
     await unlessReadAborted(context.session, refuseCorrected(context, plain), bounds.signal)
@@ -150,7 +157,7 @@ export async function loadState<S, E extends EventType>(
     recent !== undefined &&
     (recent.stamp.correction !== correction || recent.stamp.expiries !== expiries)
   if (candidates.some(isObsolete)) {
-    for (const { key } of wanted) context.recentStates.delete(key)
+    for (const { key } of wanted) recentStates(context).delete(key)
     return loadState(context, fold, input, bounds, partial, command)
   }
 

@@ -2,6 +2,7 @@
 // need is sent at its first use, and then once a minute while it is used, in case its record was released or lost. deletion/retention/holds.ts applies the records.
 
 import type { CallDeclaration, Writer } from '../core/calls/writer.js'
+import { perStore } from '../core/context.js'
 import type { StoreInfo } from '../core/info.js'
 import { setTimeout } from '../core/loop/platform.js'
 import { within } from '../core/loop/time.js'
@@ -183,3 +184,7 @@ function endPeriodLater(period: { count: number; isTimed: boolean }): void {
     period.isTimed = false
   }, PERIOD_MS).unref()
 }
+
+export const programNeeds = perStore(
+  ({ writer, info, shutdown }) => new Needs({ writer, info, shutdown }),
+)

@@ -2,6 +2,7 @@
 // load of a long history starts from the cached state too. Only folds see these states: `decide` and callers get
 // copies.
 
+import { perStore } from '../core/context.js'
 import { contentBytes } from '../core/read/event.js'
 import type { DataKey } from '../personal/codec/envelope.js'
 import type { RecordedEvent } from '../types/index.js'
@@ -180,3 +181,5 @@ export class RecentStates {
     this.#youngBytes = 0
   }
 }
+
+export const recentStates = perStore(() => new RecentStates())

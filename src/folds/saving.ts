@@ -1,10 +1,13 @@
 // The writer's handlers that save the states of folds. Several processes may save states of one fold, in any order, so
 // each save is checked against what is already stored.
 
+import { clusterNode } from '../cluster/interface/node.js'
 import type { Call } from '../core/calls/writer.js'
+import type { WriterContext } from '../core/context.js'
 import type { KeepExisting, ValueSetter } from '../core/state/state-log.js'
 import type { EncodedState, ProjectionCopy } from './calls.js'
-import type { FoldContext } from './context.js'
+import { projectionRegistry } from './projections/registry.js'
+import { recentStates } from './recent-states.js'
 import { keepDisplaced, keepDisplacedProjection } from './snapshots/displacing.js'
 import { isEncryptedSnapshot } from './snapshots/encrypted.js'
 import { isOutdated } from './snapshots/outdated.js'
@@ -23,7 +26,7 @@ import { isNeededElsewhere } from './snapshots/unreadable.js'
 
 /** Saves a state that `load()` or `execute()` computed, unless it is outdated or the stored state is better. */
 export async function saveState(
-  context: FoldContext,
+  context: WriterContext,
   state: EncodedState,
   { isOverRpc }: Call,
 ): Promise<void> {
@@ -56,18 +59,22 @@ export async function saveState(
 }
 
 async function saveUnless(
-  context: FoldContext,
+  context: WriterContext,
   { key, fold, bytes, dependsOn }: EncodedState,
   head: SavedHead,
   unless: KeepExisting,
 ): Promise<void> {
   if (isEncryptedSnapshot(key)) {
-    return context.projections.encryptedSnapshots.save(key, head, unless, (state, condition) =>
-      saveEncoded({ state, path: context.path }, key, bytes, dependsOn, condition),
+    return projectionRegistry(context).encryptedSnapshots.save(
+      key,
+      head,
+      unless,
+      (state, condition) =>
+        saveEncoded({ state, path: context.path }, key, bytes, dependsOn, condition),
     )
   }
   if (!key.startsWith(STATES_OF_QUERIES)) return saveEncoded(context, key, bytes, dependsOn, unless)
-  const { records } = context.projections
+  const { records } = projectionRegistry(context)
   // A projection saves its own state, and retention rules rely on its recorded position, so a load must not replace it.
   if ((await records.all()).get(plainKeyOf(key))?.projection !== undefined) return
   await Promise.all([
@@ -78,11 +85,12 @@ async function saveUnless(
 
 /** Saves a projection's state. Returns false if deletions may have outdated it since it was serialised. */
 export async function saveProjection(
-  context: FoldContext,
+  context: WriterContext,
   { key, copy }: ProjectionCopy,
   { isOverRpc }: Call,
 ): Promise<boolean> {
-  const { session, cluster } = context
+  const { session } = context
+  const cluster = clusterNode(context)
   let isValid = true
   await whileSaving(context, key, async (state) => {
     const { deletionEpoch } = session.native
@@ -101,8 +109,8 @@ export async function saveProjection(
 }
 
 /** Waits for the projections' saves that are in progress on any node. Later saves get the current deletion epoch. */
-export async function finishSaves(context: FoldContext): Promise<void> {
-  const records = await context.projections.records.all()
+export async function finishSaves(context: WriterContext): Promise<void> {
+  const records = await projectionRegistry(context).records.all()
   for (const [key, { projection }] of [...records]) {
     if (projection !== undefined) await whileSaving(context, key, async () => {})
   }
@@ -110,11 +118,13 @@ export async function finishSaves(context: FoldContext): Promise<void> {
 
 /** Runs `save` while no other save is in progress, because a state's parts and its record are separate values. */
 function whileSaving(
-  { projections, cluster, state }: FoldContext,
+  context: WriterContext,
   key: StateKey,
   save: (state: ValueSetter) => Promise<void>,
 ): Promise<void> {
-  return projections.whileSaving(() =>
+  const { state } = context
+  const cluster = clusterNode(context)
+  return projectionRegistry(context).whileSaving(() =>
     cluster === undefined
       ? save(state)
       : cluster.leases.during(`model/${key}`, (fencingToken) => save(state.fenced(fencingToken))),
@@ -122,16 +132,16 @@ function whileSaving(
 }
 
 async function saveUnlessAhead(
-  context: FoldContext,
+  context: WriterContext,
   state: ValueSetter,
   { key, copy }: ProjectionCopy,
   hasOthers: boolean,
 ): Promise<void> {
-  const { projections, path } = context
+  const { path } = context
   const { version: position } = copy.head
-  await projections.register(key)
+  await projectionRegistry(context).register(key)
   // Another instance of the same projection may have saved a later state.
-  const projection = (await projections.records.all()).get(key)?.projection
+  const projection = (await projectionRegistry(context).records.all()).get(key)?.projection
   if (projection !== undefined && projection.position > position) return
   await context.state.settled()
   const saved = await context.state.get('snapshot', key).catch(() => undefined)
@@ -143,8 +153,11 @@ async function saveUnlessAhead(
   }
   // Only time is lost if this fails.
   await keepDisplacedProjection(context, state, key, saved, copy.head).catch(() => {})
-  const before = projection === undefined ? await projections.records.parts(key) : projection.parts
+  const before =
+    projection === undefined
+      ? await projectionRegistry(context).records.parts(key)
+      : projection.parts
   const parts = await saveLarge({ state, path }, key, copy, position, before)
-  context.recentStates.delete(key)
-  await projections.records.noteSaved(key, position, parts)
+  recentStates(context).delete(key)
+  await projectionRegistry(context).records.noteSaved(key, position, parts)
 }

@@ -133,11 +133,11 @@ async function isComplete<E extends EventType>(
  * it is found even after the fold has saved newer states.
  */
 async function isCorrected<S, E extends EventType>(
-  { state, isLimited }: StoreContext,
+  { state, access }: StoreContext,
   { name = '' }: Fold<S, E>,
   input: FoldInput<E>,
 ): Promise<boolean> {
-  if (input.entity === undefined || isLimited) return false
+  if (input.entity === undefined || access.isLimited) return false
   for await (const page of listSavedStates(state, input.stateKey(name)))
     if (page.some(({ head }) => typeof head?.madeBy !== 'object')) return true
   return false

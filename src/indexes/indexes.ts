@@ -1,8 +1,4 @@
 // Implements `store.indexes`.
-//
-// Without an index, a filter on a member of the payload or metadata has to examine every candidate event. An
-// application can declare an index on such a member. This folder validates the definition (definition.ts) and stores it
-// (managing.ts), and the engine builds and uses the index.
 
 import { withProgress } from '../core/calls/progress.js'
 import type { StoreContext } from '../core/context.js'

@@ -4,8 +4,10 @@
 import { reportProgress } from '../core/calls/progress.js'
 import type { Call, Effect } from '../core/calls/writer.js'
 import type { WriterContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { messageOf } from '../core/errors/describe.js'
 import { CodedError, hasCode } from '../core/errors/errors.js'
+import { Mutex } from '../core/loop/mutex.js'
 import { parseJson, pause, wait, weakRef } from '../core/loop/platform.js'
 import { longWait, Task } from '../core/loop/task.js'
 import { shownPath } from '../core/read/member-path.js'
@@ -38,7 +40,7 @@ export async function declareIndex(
 ): Promise<void> {
   const index = checkIndex(given)
   const name = PREFIX + index.name
-  await context.indexLock.run(async () => {
+  await indexLock(context).run(async () => {
     const value = encodeIndex(index, otherNamesOf(index, context.session.conversions))
     const present = await context.state.get('node', name)
     if (present !== undefined && Buffer.compare(present, value) === 0) return
@@ -60,7 +62,7 @@ export function deleteIndex(
   effect: Effect,
 ): Promise<boolean> {
   const name = PREFIX + index
-  return context.indexLock.run(async () => {
+  return indexLock(context).run(async () => {
     if ((await context.state.get('node', name)) === undefined) return false
     await effect.commit([{ kind: 'node', name, value: undefined, dependsOn: -1 }], true)
     return true
@@ -125,8 +127,9 @@ export function resumeIndexes(context: WriterContext): void {
  * Rewrites the definitions that lack a name of a renamed field, or are from an earlier release that had fewer spellings
  * of the correlation id. A query can use an index only if it has them all.
  */
-export function updateIndexes({ session, state, indexLock }: WriterContext): Promise<void> {
-  return indexLock.run(async () => {
+export function updateIndexes(context: WriterContext): Promise<void> {
+  const { session, state } = context
+  return indexLock(context).run(async () => {
     for (const { name, on, facts } of await statusOf(session)) {
       const index = { name, on, fact: facts.length > 0 ? facts : undefined }
       const otherNames = otherNamesOf(index, session.conversions)
@@ -139,3 +142,6 @@ export function updateIndexes({ session, state, indexLock }: WriterContext): Pro
     }
   })
 }
+
+/** Held while an index is declared or deleted, and while the existing indexes are counted for that change. */
+const indexLock = perStore(() => new Mutex())

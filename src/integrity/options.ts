@@ -2,6 +2,7 @@
 // opened.
 
 import { encodingAdvice, plainText } from '../core/codec/plain-text.js'
+import { perStore } from '../core/context.js'
 import { isRecord } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { type Fields, readFields } from '../core/validate/options.js'
@@ -78,3 +79,6 @@ export async function readIntegrity(
     signer: signer === undefined ? signer : await read(signer, 'signer', parseSigner),
   }
 }
+
+/** Set if the store is protected, and was opened with its keys. */
+export const protection = perStore<Integrity>()

@@ -8,6 +8,7 @@ import { isAheadOfNode, type Session } from '../core/read/session.js'
 import { integer } from '../core/validate/options.js'
 import { formatHead, PROOF_FORMAT } from '../proof/signed-formats.js'
 import { CONSISTENCY, INCLUSION, TREE_HEAD } from './calls.js'
+import { protection } from './options.js'
 import { type Signer, signNote } from './signer.js'
 
 const HASH_BYTES = 32
@@ -32,7 +33,8 @@ export function withCatchUp<T>(session: Session, work: () => Promise<T>): Promis
   })
 }
 
-function signerOf({ integrity }: StoreContext): Signer {
+function signerOf(context: StoreContext): Signer {
+  const integrity = protection(context)
   if (integrity?.signer !== undefined) return integrity.signer
   throw keyError(
     'missing',

@@ -2,12 +2,13 @@
 import { hash } from 'node:crypto'
 import type { StoreContext } from '../core/context.js'
 import { CodedError, fromNative, hasCode } from '../core/errors/errors.js'
-import type { CheckedVerifyOptions } from '../core/read/options.js'
+import type {} from '../core/read/options.js'
 import type { Session } from '../core/read/session.js'
 import { type HeadText, leftSize } from '../proof/signed-formats.js'
 import type { VerifyReport } from '../types/index.js'
 import { TREE_HEAD } from './calls.js'
 import { base64, withCatchUp } from './proving.js'
+import type { CheckedVerifyOptions } from './verify.js'
 import { verify } from './verify.js'
 
 /** The most leaves that the engine hashes in one call, so that an abort need not wait long. */

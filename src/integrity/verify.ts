@@ -1,13 +1,19 @@
 // Verifies a store in steps, so that it can report progress and be aborted.
 
 import type { NativeVerify } from '../core/addon/binding.js'
+import type { ProgressOptions } from '../core/addon/progress.js'
 import { closed, fromNative, toDamage } from '../core/errors/errors.js'
 import { rejectTraced } from '../core/errors/rejection.js'
 import { offAbort, onAbort } from '../core/loop/abort.js'
 import { parseJson } from '../core/loop/platform.js'
-import type { CheckedVerifyOptions } from '../core/read/options.js'
+import type {} from '../core/read/options.js'
 import type { Session } from '../core/read/session.js'
-import type { OpenProgress, VerifyReport } from '../types/index.js'
+import { entityName } from '../core/validate/entity-name.js'
+import { optionalSignal, readFields } from '../core/validate/options.js'
+import { progressListener } from '../core/validate/progress.js'
+import type { HeadText } from '../proof/signed-formats.js'
+import type { OpenProgress, VerifyOptions, VerifyReport } from '../types/index.js'
+import { trustedHead } from './options.js'
 
 type Step = OpenProgress & ({ readonly done: false } | { done: true; report: VerifyReport })
 
@@ -79,4 +85,20 @@ function nextStep(
       (error: unknown) => waiting.fail(fromNative(error)),
     )
   })
+}
+
+export interface CheckedVerifyOptions extends Pick<ProgressOptions, 'signal' | 'onProgress'> {
+  readonly entity: string | undefined
+  readonly since: HeadText | undefined
+}
+
+export function verifyOptions(options: VerifyOptions | undefined): CheckedVerifyOptions {
+  const given = readFields(options ?? {}, 'options', ['entity', 'since', 'signal', 'onProgress'])
+  return {
+    entity:
+      given.entity === undefined ? undefined : entityName(given.entity, 'verify', 'options.entity'),
+    since: trustedHead(given.since, 'options.since'),
+    signal: optionalSignal(given.signal),
+    onProgress: progressListener(given.onProgress),
+  }
 }

@@ -4,17 +4,17 @@
 import { closeStore } from '../core/close.js'
 import type { StoreContext } from '../core/context.js'
 import { recordConversions } from '../schemas/conversions/recording.js'
-import { admitProgram } from '../schemas/opening.js'
+import { admitProgram, skipsSchemas } from '../schemas/opening.js'
 
 export async function admitted(
   opening: Promise<StoreContext>,
   options: { readonly schemas?: unknown } | undefined,
 ): Promise<StoreContext> {
-  const skipsSchemas = options?.schemas === false
+  const skips = options?.schemas === false
   const store = await opening
-  store.skipsSchemas = skipsSchemas
+  skipsSchemas.set(store, skips)
   try {
-    if (!skipsSchemas) await admitProgram(store)
+    if (!skips) await admitProgram(store)
     await recordConversions(store)
     return store
   } catch (error) {

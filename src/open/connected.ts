@@ -2,6 +2,7 @@
 
 import { AppendQueue } from '../core/append/append-queue.js'
 import type { StoreContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { queueMicrotask } from '../core/loop/platform.js'
 import { Session } from '../core/read/session.js'
@@ -24,6 +25,7 @@ export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext
   }
   const session = new Session(remoteEngine(rpc), to.upcast, undefined, new RemoteWakeUps(rpc))
   const context = remoteContext(
+    'connected',
     session,
     new AppendQueue(Number.NaN, undefined, to.schemas),
     remoteWriter(rpc),
@@ -50,5 +52,9 @@ export async function connectTo(to: CheckedConnectOptions): Promise<StoreContext
     queueMicrotask(() => to.onConnectionChange?.(changed))
   })
   watchProblems(context, rpc, dialer.timeoutMs)
-  return { ...context, connection }
+  connectionStatus.set(context, connection)
+  return context
 }
+
+/** Returns the status of the connection. It is set for a store on a server. */
+export const connectionStatus = perStore<() => Connection>()

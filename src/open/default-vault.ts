@@ -8,6 +8,7 @@ import { homeOf } from '../cluster/interface/journal-home.js'
 import { Members } from '../cluster/members.js'
 import { closeStore } from '../core/close.js'
 import type { StoreContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { isRecord } from '../core/errors/describe.js'
 import { invalidArgument, keyError } from '../core/errors/errors.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
@@ -103,8 +104,9 @@ export async function withDefaultVault<T>(
   call: string,
   work: (vault: StoreContext) => Promise<T>,
 ): Promise<T | undefined> {
-  const { path, session, defaultVault } = store
-  if (defaultVault !== undefined) return await work(defaultVault)
+  const { path, session } = store
+  const own = defaultVault(store)
+  if (own !== undefined) return await work(own)
   if (path === undefined || session.keys !== undefined) return undefined
   if (!(await usesDefaultVault(store))) return undefined
   const refusal = () =>
@@ -113,9 +115,8 @@ export async function withDefaultVault<T>(
       "needs the store's vault, which is in the journal's database. This copy lacks it, because its node was last opened without encryption: use a node that has that option, or the database's URL",
     )
   const folder = join(path, VAULT_FOLDER)
-  if (!store.openDefaultVault && !existsSync(folder)) throw refusal()
-  const vault = await (store.openDefaultVault?.() ??
-    openPath(folder, storeOptions({ readOnly: true })))
+  if (!vaultOpener(store) && !existsSync(folder)) throw refusal()
+  const vault = await (vaultOpener(store)?.() ?? openPath(folder, storeOptions({ readOnly: true })))
   try {
     const lagMs = (await lastReportIn(store)) - (await lastReportIn(vault))
     if (vault.info.readOnly && lagMs > TIMEOUTS.nodeAway) throw refusal()
@@ -140,3 +141,9 @@ export async function backUpWithVault(
   })
   return withVault ?? (await backUp(store, target, options))
 }
+
+/** The vault, if the store has opened one for itself. */
+export const defaultVault = perStore<StoreContext>()
+
+/** Opens the default vault in the journal's database, for a node that has no keys. */
+export const vaultOpener = perStore<() => Promise<StoreContext>>()

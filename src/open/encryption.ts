@@ -2,6 +2,7 @@
 // server never do.
 
 import { readBucketRecord } from '../bucket/record.js'
+import { bucketDurability } from '../bucket/store/durability.js'
 import type { BucketSettings } from '../bucket/store/options.js'
 import { serveVaultUploads } from '../bucket/store/vault-uploads.js'
 import { offerRevealing } from '../consumers/revealing.js'
@@ -16,6 +17,7 @@ import { readHead } from '../core/read/single-events.js'
 import { boolean, type Fields, readFields } from '../core/validate/options.js'
 import { checkSecret, keyRing, readSecret } from '../core/validate/secrets.js'
 import { suggest } from '../core/validate/suggestion.js'
+import { recentStates } from '../folds/recent-states.js'
 import { recordOwnDeclaration } from '../personal/declaring/declaring.js'
 import type { DeclarationHistory } from '../personal/read/declaration-history.js'
 import {
@@ -30,6 +32,7 @@ import { KeyCache } from '../personal/vault/key-cache.js'
 import { BlindIndexSearch } from '../personal/vault/search.js'
 import { inVault, refuseOwnVault, Vault } from '../personal/vault/vault.js'
 import { refuseLessDurable, type Survival, survivalOf } from '../personal/vault/vault-durability.js'
+import { sharedOptions } from '../remote/shared/options.js'
 import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
 
 const ARGUMENT = 'options.encryption'
@@ -94,7 +97,7 @@ export function openEncrypting<O extends EncryptingOptions>(
     })
     store.shutdown.onClosed = channel?.close
     try {
-      checkVault(survivalOf(store), !store.info.readOnly && !store.hasReadToken)
+      checkVault(survivalOf(store), !store.info.readOnly && store.access.permission !== 'read')
       const attaching = attachVault(
         store,
         vault,
@@ -198,11 +201,12 @@ async function attachVault(
 ): Promise<void> {
   refuseOwnVault(store, vault)
   const declared: Declarations = given ?? new Map()
-  const { session, queue, recentStates, durability } = store
+  const { session, queue } = store
   const { declarations } = queue
   const verified = verifiedFacts(declared, queue.schemas, declarations.history)
-  durability.vault = vault.store.durability
-  if (durability.level === 'default' && !store.hasReadToken) durability.refuseIfUnavailable()
+  bucketDurability(store).vault = bucketDurability(vault.store)
+  if (bucketDurability(store).level === 'default' && store.access.permission !== 'read')
+    bucketDurability(store).refuseIfUnavailable()
   const gate = new VaultGate(store, vault)
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
   const search = new BlindIndexSearch(store, keys)
@@ -211,11 +215,11 @@ async function attachVault(
   queue.encryptWith({
     keys,
     isVerified: (fact) => verified.has(fact),
-    isLimited: store.isLimited === true,
+    isLimited: store.access.isLimited === true,
   })
-  keys.onErased((key) => recentStates.deleteWith(key))
+  keys.onErased((key) => recentStates(store).deleteWith(key))
   await gate.verify()
-  if (store.shared !== undefined) offerRevealing(store)
+  if (sharedOptions(store) !== undefined) offerRevealing(store)
   const loadIndexKey = async (): Promise<void> => {
     const facts = [...(session.personal?.facts.values() ?? [])]
     if (facts.some(({ searchable }) => searchable.length > 0)) await search.loadKey()

@@ -6,9 +6,10 @@
 // This module supplies the directory and the vault if the program has left them out, and path.ts opens the files.
 
 import { journalError, missingStore } from '../cluster/errors.js'
+import { CLUSTER_STATS } from '../cluster/interface/calls.js'
 import { homeOf } from '../cluster/interface/journal-home.js'
 import type { NodeSettings } from '../cluster/interface/node-settings.js'
-import { CLUSTER_STATS } from '../core/calls/calls.js'
+import { isTemporaryCopy } from '../cluster/interface/node-settings.js'
 import { closeStore } from '../core/close.js'
 import type { StoreContext } from '../core/context.js'
 import { isRecord } from '../core/errors/describe.js'
@@ -18,10 +19,12 @@ import { openWithKeys } from '../integrity/protect.js'
 import type { StoreOptions } from '../types/index.js'
 import { admitted } from './admitting.js'
 import {
+  defaultVault,
   followsDefaultVault,
   needsDefaultVault,
   noteVault,
   openDefaultVault,
+  vaultOpener,
 } from './default-vault.js'
 import { type ContextOf, openEncrypting } from './encryption.js'
 import { withHome } from './from-base.js'
@@ -69,7 +72,7 @@ export async function openWithoutDirectory(
   try {
     const own = { ...options, create: true, node: temporary }
     const store = await openIn(directory.path, own, contextOf)
-    store.isTemporary = true
+    isTemporaryCopy.set(store, true)
     store.shutdown.afterwards.push(directory.remove)
     await refuseStoppedNode(store)
     await directory.listKeptCopies(store)
@@ -105,7 +108,7 @@ async function openIn(
   try {
     if (isDefault || followsDefaultVault(directory, options)) {
       const vault = await openDefaultVault(store, options)
-      store.defaultVault = vault
+      defaultVault.set(store, vault)
       store.shutdown.afterwards.push(() => closeStore(vault))
       const withVault = { ...options, encryption: { ...(encryption as object), vault } }
       if (isDefault)
@@ -124,12 +127,12 @@ async function openIn(
   const { node } = options
   const home = node && homeOf(node.journal)
   if (home)
-    store.openDefaultVault = () => {
+    vaultOpener.set(store, () => {
       const own = { ...node, journal: home.vault(), link: undefined, isCommand: true }
       return openWithoutDirectory(
         { ...storeOptions({ create: false, journal: own.journal }), node: own },
         contextOf,
       )
-    }
+    })
   return store
 }

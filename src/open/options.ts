@@ -1,10 +1,10 @@
 // Validates the options of Store.open(), Store.memory() and Store.repair().
 
+import type { DirectoryOptions } from '../bucket/store/cold.js'
 import { notOnNodes, withoutBucket } from '../bucket/store/durability.js'
 import { type BucketChoice, bucketChoice } from '../bucket/store/options.js'
 import type { NodeSettings } from '../cluster/interface/node-settings.js'
 import { NODE_KEYS, nodeSettings } from '../cluster/options.js'
-import type { NativeOptions } from '../core/addon/binding.js'
 import { DURABILITY } from '../core/addon/layouts.js'
 import type { ProgressOptions } from '../core/addon/progress.js'
 import { durabilityNumber } from '../core/append/durability.js'
@@ -27,7 +27,7 @@ const MIB = 1024 * 1024
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
 /** The engine's settings, and those that only the TypeScript code uses. */
-export interface EngineOptions extends NativeOptions, BucketChoice {
+export interface EngineOptions extends DirectoryOptions {
   readonly upcast: Conversion | undefined
   readonly schemas: PayloadSchemas | undefined
   /** Not validated yet: `openEncrypting()` validates and removes it. */

@@ -13,7 +13,7 @@ import { fromNative, fromSystem } from '../core/errors/errors.js'
 import { readFileAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
 import { clearInterval, dateNow, setInterval } from '../core/loop/platform.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
-import { VAULT_FOLDER } from './default-vault.js'
+import { defaultVault, VAULT_FOLDER } from './default-vault.js'
 
 const PREFIX = 'tetralog-node-'
 /** The store is one level down, so that the folder's own lock lasts while the store's passes from thread to thread. */
@@ -46,11 +46,11 @@ export async function makeTemporaryDirectory(): Promise<TemporaryDirectory> {
 }
 
 async function listKeptCopies(copies: readonly string[], store: StoreContext): Promise<void> {
-  const { session, info, shutdown, defaultVault } = store
+  const { session, info, shutdown } = store
   for (const copy of copies) {
     const marker = join(copy, AHEAD_FILE)
     const id = await readFileAtMost(marker, SMALL_FILE_BYTES).then(String, () => '')
-    if (id !== info.id && id !== defaultVault?.info.id) continue
+    if (id !== info.id && id !== defaultVault(store)?.info.id) continue
     const check = () =>
       session.health.conditions.set(copy, existsSync(marker) ? setAsideProblem(copy) : undefined)
     const timer = setInterval(check, TIMEOUTS.problemCheck).unref()

@@ -9,7 +9,7 @@ import { processProblems, storeProblems } from './problems.js'
 
 /** Checks until the store closes or is collected. Only the writer checks the store as a whole. */
 export function startChecks(context: StoreContext, before?: () => unknown): void {
-  const { session, writer, info, maySaveState } = context
+  const { session, info, access } = context
   const searches: Searches = new Map()
   // Other nodes learn of a problem only through this check.
   const periodMs = (): number => TIMEOUTS.problemCheck / (info.isNode ? 2 : 1)
@@ -22,7 +22,10 @@ export function startChecks(context: StoreContext, before?: () => unknown): void
   session.health.checks = task
   void task.run(async () => {
     await before?.()
-    await Promise.all([processProblems(context), !writer.isOverRpc && maySaveState && checkStore()])
+    await Promise.all([
+      processProblems(context),
+      access.mode === 'embedded' && access.maySaveState && checkStore(),
+    ])
     return periodMs()
   }, periodMs())
 }

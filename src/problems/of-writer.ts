@@ -1,7 +1,7 @@
 // Collects the problems that a store's writer can detect: damage, and its disk, journal and bucket.
 
 import { readBucketRecord, restoredFrom } from '../bucket/record.js'
-import type { WriterReport } from '../core/calls/calls.js'
+import { bucketBackup } from '../bucket/store/interface.js'
 import type { Call } from '../core/calls/writer.js'
 import type { StoreContext, WriterContext } from '../core/context.js'
 import { messageOf } from '../core/errors/describe.js'
@@ -11,6 +11,7 @@ import { verify } from '../integrity/verify.js'
 import { incompleteErasures } from '../personal/erasure/incomplete-erasures.js'
 import { readBinding } from '../personal/vault/binding-record.js'
 import type { Damage, Problem } from '../types/index.js'
+import type { WriterReport } from './calls.js'
 import { exposedFilesOf, setAsideCopiesIn } from './of-files.js'
 
 export const unknown = (name: string, message: string): Problem => ({
@@ -29,7 +30,7 @@ export async function writerReport(
   context: WriterContext,
   ofCluster?: Promise<Problem[]>,
 ): Promise<WriterReport> {
-  const isReadOnly = !context.maySaveState
+  const isReadOnly = !context.access.maySaveState
   const [ofFiles, ofDisk, ofBucket, ofJournal = [], binding] = await Promise.all([
     exposedFilesOf(context.directory),
     isReadOnly ? [NOT_THE_WRITER] : diskProblemOf(context),
@@ -100,7 +101,9 @@ async function diskProblemOf({ addon }: WriterContext): Promise<Problem[]> {
   }
 }
 
-async function unusedBucketOf({ bucket, directory }: WriterContext): Promise<Problem[]> {
+async function unusedBucketOf(context: WriterContext): Promise<Problem[]> {
+  const { directory } = context
+  const bucket = bucketBackup(context)
   if (bucket !== undefined || directory === undefined) return []
   const record = await readBucketRecord(directory).catch(() => undefined)
   if (record === undefined) {

@@ -2,7 +2,7 @@
 // thread, process or node has raised. A part that does not answer is listed too, so an empty list means that every part
 // was checked.
 
-import { CALL_ROLL, WRITER_PROBLEMS } from '../core/calls/calls.js'
+import { CALL_ROLL } from '../cluster/interface/calls.js'
 import type { StoreContext } from '../core/context.js'
 import { messageOf } from '../core/errors/describe.js'
 import { hasCode } from '../core/errors/errors.js'
@@ -14,6 +14,7 @@ import { readHead } from '../core/read/single-events.js'
 import { KeyCache } from '../personal/vault/key-cache.js'
 import { uploadStatsOf } from '../stats/stats.js'
 import type { BucketStats, Problem } from '../types/index.js'
+import { WRITER_PROBLEMS } from './calls.js'
 import { consumerProblems, type Searches } from './of-consumers.js'
 import { damageOf, journalProblemOf, unknown } from './of-writer.js'
 
@@ -48,7 +49,7 @@ export async function listProblems(
   const lacksVault = askVault === undefined && !(session.keys instanceof KeyCache)
   const [{ problems, conditions = [], isBoundToVault, ofVault = [NO_VAULT] }, ofProcess] =
     await Promise.all([
-      context.isLimited
+      context.access.isLimited
         ? connectionProblems(context)
         : storeProblems(context, { lacksVault, callsRoll }),
       processProblems(context, askVault),
@@ -56,7 +57,7 @@ export async function listProblems(
   session.refuseIfClosed()
   const found = [...problems, ...(lacksVault && isBoundToVault ? ofVault : []), ...ofProcess]
   // In a server, a limited token's context shares the conditions of the whole store, which that token must not see.
-  const raised = context.limits === undefined ? raisedBeside(found, context, conditions) : []
+  const raised = context.access.limits === undefined ? raisedBeside(found, context, conditions) : []
   const all = [...found, ...raised].map(({ code, name, message }) => ({
     code,
     ...(name !== undefined && { name }),
@@ -90,14 +91,14 @@ export async function processProblems(
 ): Promise<Problem[]> {
   const { keys, health } = context.session
   const gate = keys instanceof KeyCache ? keys.gate : undefined
-  if (context.limits === undefined && health.checks?.isStopped === false)
+  if (context.access.limits === undefined && health.checks?.isStopped === false)
     gate?.store.session.health.conditions.leaveLogToStore()
   const ofVault = gate ? vaultProblems(gate.store, () => verifyKeys(gate)) : askVault?.()
   const vault = ofVault ? await orUnknown('vault', 2 * TIMEOUTS.problems, ofVault) : []
-  if (context.limits !== undefined) return vault
+  if (context.access.limits !== undefined) return vault
   const own = [
     ...overdueChecksOf(context),
-    ...(context.writer.isOverRpc && !context.isLimited
+    ...(context.access.mode !== 'embedded' && !context.access.isLimited
       ? bucketProblemOf(health.bucketProblem)
       : []),
   ]
@@ -157,7 +158,8 @@ export async function storeProblems(
 ): Promise<OfStore> {
   // The writer of a shared vault may be another thread of this process, which has a log of its own.
   const { isLogLeftToStore } = context.session.health.conditions
-  const loggedIn = isLogLeftToStore && context.writer.isOverRpc ? thisProcess() : undefined
+  const loggedIn =
+    isLogLeftToStore && context.access.mode !== 'embedded' ? thisProcess() : undefined
   const ask = () =>
     askWriter((signal) =>
       context.writer.call(WRITER_PROBLEMS, { lacksVault, loggedIn }, { signal }),

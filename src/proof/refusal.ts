@@ -1,4 +1,4 @@
-import { ERROR_BRAND } from './signed-formats.js'
+import { ERROR_BRAND } from '../core/errors/brand.js'
 
 /** Has the fields of a `TetralogError` and passes `instanceof` for it, without importing that class into this entry. */
 class ProofError extends Error {

@@ -6,8 +6,6 @@ export const PROOF_FORMAT = 'c2sp.org/tlog-proof@v1'
 /** The first byte of an encoded key. */
 export const ED25519 = 1
 export const KEY_NAME = /^[^\s\p{Cc}\p{Cs}+]+$/u
-/** Marks the package's errors for `instanceof`, because each entry has its own class. */
-export const ERROR_BRAND = Symbol.for('tetralog.error')
 
 /** The signed text of a head. */
 export interface HeadText {

@@ -7,16 +7,20 @@
 // own attempt read it. So once a retry is running, no earlier attempt can take effect on any node, however far it had
 // progressed.
 
-import type { Effect, FencingToken, NewValue, RetryHeader } from '../core/calls/writer.js'
+import type { Call, Effect, FencingToken, NewValue, RetryHeader } from '../core/calls/writer.js'
+import type { WriterContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import {
   afterAppend,
   callExpired,
+  fromNative,
   invalidArgument,
   isOutdatedDecision,
 } from '../core/errors/errors.js'
 import { invariant } from '../core/errors/invariant.js'
 import { Locks } from '../core/loop/locks.js'
 import { dateNow, now } from '../core/loop/platform.js'
+import type { CallHandler, OnceHandler } from '../core/part.js'
 import { SIZES } from '../core/sizes.js'
 import { decodeRecord, encodeRecord } from '../core/state/records.js'
 import type { StateLog } from '../core/state/state-log.js'
@@ -176,6 +180,23 @@ export class Deduplication {
         ),
       )
     }
+  }
+}
+
+export const deduplication = perStore(({ state }: WriterContext) => new Deduplication(state))
+
+export function deduplicated({ declared, runOnce, finish }: OnceHandler): CallHandler {
+  return {
+    declared,
+    async run(context, args, call: Call) {
+      const result = await deduplication(context).run(call.retry, (effect) =>
+        runOnce(context, args, effect, call as never).catch((error: unknown) =>
+          Promise.reject(fromNative(error)),
+        ),
+      )
+      if (call.isRepeated) await finish?.(context, args)
+      return result
+    },
   }
 }
 

@@ -5,6 +5,8 @@ import { attach, type NativeDeclaration, type NativeStore } from '../core/addon/
 import { OUTCOME } from '../core/addon/layouts.js'
 import { endsOf, hasConditions } from '../core/append/packed.js'
 import { hasError, Outcomes, withReasons } from '../core/append/receipt.js'
+import type { WriterContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { closed } from '../core/errors/errors.js'
 import { nextTick, parseJson, perProcess, type Weak, weakRef } from '../core/loop/platform.js'
 import { type Refusals, refusalsIn, refusePlaintext } from '../personal/append/admission.js'
@@ -200,3 +202,7 @@ export class Submissions {
     for (const { reject } of this.#pending.splice(0)) reject(closed())
   }
 }
+
+export const submissions = perStore(
+  ({ addon }: WriterContext) => new Submissions(() => addon.key()),
+)

@@ -1,6 +1,7 @@
 // Applies a store's records of schemas to a process that opens it.
 
 import type { StoreContext } from '../core/context.js'
+import { perStore } from '../core/context.js'
 import { describe } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { clearInterval, setInterval, type Weak, weakRef } from '../core/loop/platform.js'
@@ -18,11 +19,16 @@ const writesFiles = ({ path, info }: StoreContext): boolean => path !== undefine
 
 /** Refuses a program that lacks the store's schemas, or whose schemas do not fit its oldest and newest events. */
 export async function admitProgram(store: StoreContext): Promise<void> {
-  const { session, queue, path, info, writer } = store
+  const { access, session, queue, path, info, writer } = store
   const { schemas } = queue
   if (schemas === undefined) return refuseUnvalidated(store)
   // A process that cannot record the check could not tell a restart from a deployment.
-  if (!store.maySaveState || info.readOnly || (path === undefined && !session.isRemote)) return
+  if (
+    !store.access.maySaveState ||
+    info.readOnly ||
+    (path === undefined && access.mode !== 'connected')
+  )
+    return
   const fingerprint = fingerprintOf(schemas.given, session.upcast)
   const isChecked = (await readCheckedSchemas(store))?.includes(fingerprint) ?? true
   if (!isChecked) await checkSampledEvents(session, schemas.facts)
@@ -51,7 +57,7 @@ export async function refuseUnvalidated(store: StoreContext): Promise<void> {
   if (!writesFiles(store)) return
   const facts = await readSchemaFacts(store)
   if (facts.length > 0) throw unvalidated(facts)
-  if (store.shared !== undefined || store.info.isNode) watchFacts(weakRef(store))
+  if (store.access.mode === 'shared' || store.info.isNode) watchFacts(weakRef(store))
 }
 
 function watchFacts(weak: Weak<StoreContext>): void {
@@ -74,3 +80,6 @@ function unvalidated([fact, ...others]: readonly string[]): Error {
 
 export const forgetSchemas = ({ order, writer }: StoreContext): Promise<void> =>
   order.run(() => writer.call(SET_SCHEMA_FACTS, []))
+
+/** Set if the program has opened the store with `schemas: false`. */
+export const skipsSchemas = perStore<boolean>()

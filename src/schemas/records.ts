@@ -4,6 +4,7 @@
 import type { Effect } from '../core/calls/writer.js'
 import type { StoreContext, WriterContext } from '../core/context.js'
 import { hasCode, invalidArgument, isStateLost } from '../core/errors/errors.js'
+import { valueLocks } from '../core/state/locks.js'
 import { decodeRecord, encodeRecord } from '../core/state/records.js'
 
 const FACTS = 'schemaFacts'
@@ -40,9 +41,10 @@ export async function setSchemaFacts(
 }
 
 export async function noteCheckedSchemas(
-  { state, snapshotLocks }: WriterContext,
+  context: WriterContext,
   fingerprint: string,
 ): Promise<void> {
+  const { state } = context
   if (typeof fingerprint !== 'string' || !/^[\da-f]{32}$/.test(fingerprint))
     throw invalidArgument('fingerprint', 'is malformed')
   const add = (present: Uint8Array | undefined) => {
@@ -50,5 +52,5 @@ export async function noteCheckedSchemas(
     if (known.includes(fingerprint)) return present
     return encodeRecord([...known, fingerprint].slice(-MAX_FINGERPRINTS))
   }
-  await snapshotLocks.run(`\0${CHECKED}`, () => state.change('node', CHECKED, add))
+  await valueLocks(context).run(`\0${CHECKED}`, () => state.change('node', CHECKED, add))
 }

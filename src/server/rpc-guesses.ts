@@ -6,13 +6,12 @@ import { EVENT } from '../core/addon/layouts.js'
 import { guessedCorrection, UNSET } from '../core/append/guard.js'
 import { endsOf, refuseAppend } from '../core/append/packed.js'
 import type { StoreContext } from '../core/context.js'
+import { contention } from '../folds/commands/contention.js'
 import { correctionNow } from '../folds/snapshots/corrections.js'
 
 /** Makes the appends of a submission conflict if their guesses cannot be confirmed without waiting. */
-export function refuseWrongGuesses(
-  { state, contention }: StoreContext,
-  submission: Uint8Array,
-): void {
+export function refuseWrongGuesses(context: StoreContext, submission: Uint8Array): void {
+  const { state } = context
   let current: number | undefined
   let start = 0
   for (const end of endsOf(submission)) {
@@ -20,7 +19,8 @@ export function refuseWrongGuesses(
     if (seen !== UNSET) {
       current ??= correctionNow(state) ?? UNSET
       const isContended =
-        !contention.isIdle && contention.has(entityOf(submission.subarray(start, end)))
+        !contention(context).isIdle &&
+        contention(context).has(entityOf(submission.subarray(start, end)))
       if (seen !== current || isContended) refuseAppend(submission, start)
     }
     start = end

@@ -8,6 +8,7 @@ import { isThenable } from '../core/loop/thenable.js'
 import { checkFacts, checkStoredFilters } from '../core/read/filter.js'
 import { integer } from '../core/validate/options.js'
 import { wellFormed } from '../core/validate/text.js'
+import { contention } from '../folds/commands/contention.js'
 import { type PlainLoad, REFUSE_CORRECTED, refuseCorrected } from '../folds/corrected.js'
 import { findStates, type SnapshotLookup } from '../folds/history.js'
 import {
@@ -57,7 +58,7 @@ async function answerAll(
   const buffer = new ResponseBuffer()
   const answers: HistoryAnswers[0][number][] = []
   // A limited client must not learn of other tenants' deletions.
-  const stamp = context.isLimited
+  const stamp = context.access.isLimited
     ? undefined
     : (stampNow(context, true) ?? (await readStamp(context, true)))
   const sent: SentStamp | null = stamp
@@ -85,13 +86,13 @@ async function answer(
   const { fold, asOf, idempotencyKey, yields } = request
   const { native } = context.session
   const key = wellFormed(request.key, 'key')
-  if (yields && context.contention.has(key)) return CONTENDED
+  if (yields && contention(context).has(key)) return CONTENDED
   if (buffer.isFull || !isSmall(request)) return null
   // A node would have to catch up for a later position, and the whole group would wait.
   const bounds: Bounds =
     asOf === undefined ? {} : { asOf: integer(asOf, 'asOf', -1, native.newest()) }
   const input = inputOf(context, key, request)
-  if (context.isLimited && fold !== undefined && input.entity !== undefined)
+  if (context.access.isLimited && fold !== undefined && input.entity !== undefined)
     await refuseCorrected(context, { entity: key, fold, asOf: bounds.asOf })
   const states: PackedHistory[0][number][] = []
   let after = -1

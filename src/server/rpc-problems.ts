@@ -1,9 +1,10 @@
 // Adds what a server knows of the vault to the writer's report, for a client that has not opened the vault.
 
 import type { MessagePort } from 'node:worker_threads'
-import { type ProblemsRequest, WRITER_PROBLEMS } from '../core/calls/calls.js'
 import type { Writer } from '../core/calls/writer.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
+import type { ProblemsRequest } from '../problems/calls.js'
+import { WRITER_PROBLEMS } from '../problems/calls.js'
 import { orUnknown } from '../problems/problems.js'
 import { askProblems } from './program/vault-port.js'
 

@@ -8,7 +8,7 @@ import { closed } from '../core/errors/errors.js'
 import type { Permission } from '../core/permissions.js'
 import { readInTurns } from '../core/read/read-turns.js'
 import type { Session } from '../core/read/session.js'
-import { WRITER_CALLS } from '../open/handlers.js'
+import { WRITER_CALLS } from '../open/parts.js'
 import { Channel, NETWORK_MAX_BYTES, type Transport } from '../remote/rpc/channel.js'
 import {
   type ConnectionOptions,
@@ -96,7 +96,10 @@ export class RpcService {
     const channel = new Channel(behind(this.#gate, transport), HANDSHAKE_BYTES)
     readInTurns(signal, terms.share.turns)
     const admitting = admittingWriter(this.#whole, this.#schemas, { context, signal, channel })
-    const writer = withVaultProblems(admitting, context.isLimited ? undefined : this.#vaultPort)
+    const writer = withVaultProblems(
+      admitting,
+      context.access.isLimited ? undefined : this.#vaultPort,
+    )
     const connection = this.#connections.add(channel, {
       ...this.#options,
       ...terms,

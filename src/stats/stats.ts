@@ -1,19 +1,23 @@
 // Collects the result of `stats()` from the engine, the writer and the cluster.
 
 import type { UploadStats } from '../bucket/store/interface.js'
-import { CLUSTER_STATS, WRITER_STATS } from '../core/calls/calls.js'
+import { bucketBackup, sharedBucketUrl } from '../bucket/store/interface.js'
+import { CLUSTER_STATS } from '../cluster/interface/calls.js'
 import type { StoreContext } from '../core/context.js'
 import { fromNative } from '../core/errors/errors.js'
 import { dateNow, parseJson } from '../core/loop/platform.js'
+import { protection } from '../integrity/options.js'
 import type { StoreStats } from '../types/index.js'
+import { WRITER_STATS } from './calls.js'
 
 export async function readStats(context: StoreContext): Promise<StoreStats> {
-  const { session, queue, writer, bucket, info } = context
+  const { access, session, queue, writer, info } = context
+  const bucket = bucketBackup(context)
   try {
     const { native } = session
     const [text, ofWriter] = await Promise.all([
       native.statsNow?.() ?? native.stats(),
-      writer.isOverRpc
+      access.mode !== 'embedded'
         ? writer.call(WRITER_STATS, undefined)
         : bucket && { bucket: bucket.stats() },
     ])
@@ -35,10 +39,12 @@ export async function readStats(context: StoreContext): Promise<StoreStats> {
 
 /** Adds what only this process knows to the writer's status of the bucket. */
 export function uploadStatsOf(
-  { session, bucketUrl, openedAt }: StoreContext,
+  context: StoreContext,
   ofWriter: UploadStats | undefined,
 ): UploadStats | undefined {
-  const stats = ofWriter ?? (bucketUrl ? notUploading(bucketUrl, openedAt) : undefined)
+  const { session, info } = context
+  const bucketUrl = sharedBucketUrl(context)
+  const stats = ofWriter ?? (bucketUrl ? notUploading(bucketUrl, info.openedAt) : undefined)
   return stats && { ...stats, problem: stats.problem ?? session.health.bucketProblem }
 }
 
@@ -54,7 +60,8 @@ function notUploading(url: string, since: number): UploadStats {
 
 /** Whether a protected store was opened without its keys, which is possible only for reading. */
 export async function lacksKeys(context: StoreContext): Promise<boolean> {
-  const { integrity, session, info } = context
-  if (integrity !== undefined || session.isRemote || !info.readOnly) return false
+  const { access, info } = context
+  const integrity = protection(context)
+  if (integrity !== undefined || access.mode === 'connected' || !info.readOnly) return false
   return (await readStats(context)).integrity !== undefined
 }

@@ -1,8 +1,8 @@
 // Implements `store.backup()`, which copies the files of a store while it is in use.
 
+import { NOTE_BACKUP, SAVED_INDEX } from '../cluster/interface/calls.js'
 import { SAVE_CONSUMERS } from '../consumers/calls.js'
 import { runWithProgress } from '../core/addon/progress.js'
-import { NOTE_BACKUP, SAVED_INDEX } from '../core/calls/calls.js'
 import type { StoreContext } from '../core/context.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { refuseBuildFolder } from '../core/files/build-folders.js'
@@ -23,12 +23,12 @@ export function backUp(
 }
 
 async function copy(
-  { session, queue, order, writer, info }: StoreContext,
+  { access, session, queue, order, writer, info }: StoreContext,
   target: string,
   { signal, onProgress }: CheckedBackup,
 ): Promise<Backup> {
   const { addon } = session
-  if (session.isRemote) {
+  if (access.mode === 'connected') {
     throw invalidArgument(
       'backup()',
       "copies the store's files, which are the server's: run 'tetralog backup' on its machine",

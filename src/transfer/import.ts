@@ -74,7 +74,7 @@ async function importUntil(
   // A client does not know its server's limit.
   const read = eventReader(
     format,
-    store.session.isRemote ? PAYLOAD_MAX_BYTES : store.queue.maxPayloadBytes,
+    store.access.mode === 'connected' ? PAYLOAD_MAX_BYTES : store.queue.maxPayloadBytes,
   )
   let source: SourceReader | undefined
   try {

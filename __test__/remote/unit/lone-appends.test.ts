@@ -6,6 +6,7 @@ import type { NativeStore } from '../../../src/core/addon/binding.js'
 import { updateRetryHeaders, withRetryHeaders } from '../../../src/core/append/packed.js'
 import { Outcomes } from '../../../src/core/append/receipt.js'
 import { commitLoneAppends, LoneAppends } from '../../../src/remote/lone-appends.js'
+import { submissions } from '../../../src/remote/submissions.js'
 import { MemoryJournal } from '../../cluster/memory-journal.js'
 import { nodeOf } from '../../cluster/nodes.js'
 import { declaringStore, registered } from '../../helpers/encryption.js'
@@ -70,14 +71,15 @@ describe('the decision', () => {
 
 describe('a submission', () => {
   async function submitting(store: Store) {
-    const { submissions, queue } = embeddedContextOf(store)
+    const { queue } = embeddedContextOf(store)
     commitLoneAppends(ANY_MS)
     await nextTurn()
-    const native = submissions.native as NativeStore
+    const native = submissions(embeddedContextOf(store)).native as NativeStore
     return {
       native,
       blocked: vi.spyOn(native, 'appendSync'),
-      append: async (bytes: Uint8Array) => new Outcomes(await submissions.append(bytes)),
+      append: async (bytes: Uint8Array) =>
+        new Outcomes(await submissions(embeddedContextOf(store)).append(bytes)),
       pack: async (events: object, options = {}) => Buffer.from(await queue.pack(events, options)),
     }
   }

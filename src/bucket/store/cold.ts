@@ -12,13 +12,16 @@ import {
   type OnOutcomes,
 } from '../../core/addon/binding.js'
 import { refuseBuildFolder } from '../../core/files/build-folders.js'
+import type { Integrity } from '../../integrity/options.js'
 import type { BucketLocation } from '../location.js'
 import { BUCKET_FILE, readBucketRecord } from '../record.js'
 import { type BucketChoice, settingsIn } from './options.js'
 import { bucketRefusal, refuseUnlessLocked } from './refusal.js'
 import { type BucketWorker, startBucketThread } from './worker.js'
 
-export interface DirectoryOptions extends NativeOptions, BucketChoice {}
+export interface DirectoryOptions extends NativeOptions, BucketChoice {
+  readonly integrity?: Integrity | undefined
+}
 
 function coldObjectsOf(location: BucketLocation): { objects: NativeObjects; start(): void } {
   let worker: BucketWorker | undefined

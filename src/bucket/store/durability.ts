@@ -3,8 +3,8 @@
 // for the same confirmation before they deliver events.
 
 import { peekOption } from '../../core/append/durability.js'
-import { CONFIRM } from '../../core/calls/calls.js'
 import type { Writer } from '../../core/calls/writer.js'
+import { perStore } from '../../core/context.js'
 import { messageOf } from '../../core/errors/describe.js'
 import {
   afterAppend,
@@ -24,6 +24,8 @@ import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import type { ShutdownSteps } from '../../core/shutdown-steps.js'
 import { oneOf } from '../../core/validate/options.js'
 import type { DeliveryDurability, Receipt } from '../../types/index.js'
+import { CONFIRM } from './calls.js'
+import { bucketBackup } from './interface.js'
 
 /** Whether a store has the durability 'bucket' by default, only on request, or not at all. */
 export type BucketLevel = 'default' | 'optional' | undefined
@@ -75,16 +77,17 @@ export class BucketDurability {
   isOwnDefault = false
   /** The durability of the store's vault. An encrypted event is safe only together with its key. */
   vault: BucketDurability | undefined
+  /** Returns the level that the writer offers. */
+  writerLevel: () => BucketLevel
   readonly #parts: Parts
-  readonly #writerLevel: () => BucketLevel
 
   constructor(parts: Parts, writerLevel: () => BucketLevel) {
     this.#parts = parts
-    this.#writerLevel = writerLevel
+    this.writerLevel = writerLevel
   }
 
   get level(): BucketLevel {
-    return this.isOwnDefault ? 'default' : this.#writerLevel()
+    return this.isOwnDefault ? 'default' : this.writerLevel()
   }
 
   /** Whether an append must wait for the bucket. An append can opt in, but cannot opt out of the store's default. */
@@ -108,9 +111,8 @@ export class BucketDurability {
   refuseIfUnavailable(): void {
     const { vault } = this
     if (this.#parts.info.isNode) throw notOnNodes()
-    if (this.#writerLevel() === undefined) throw withoutBucket()
-    if (vault === undefined || vault.#parts.info.isNode || vault.#writerLevel() !== undefined)
-      return
+    if (this.writerLevel() === undefined) throw withoutBucket()
+    if (vault === undefined || vault.#parts.info.isNode || vault.writerLevel() !== undefined) return
     const message =
       "The durability 'bucket' needs a vault with a bucket or a journal, because no encrypted event can be read without its key: set the option bucket for the vault too, with another prefix."
     throw bucketError('unconfigured', message)
@@ -206,3 +208,11 @@ function storedLocally(cause: unknown, outcome = EVENTS_STORED): unknown {
     new CodedError({ code: 'ERR_BUCKET', message, retryable: false }, { reason }, { cause }),
   )
 }
+
+export const bucketDurability = perStore((context) => {
+  const { writer, shutdown, info } = context
+  return new BucketDurability({ writer, shutdown, info }, () => {
+    const backup = bucketBackup(context)
+    return backup && (backup.isDefaultDurability ? 'default' : 'optional')
+  })
+})

@@ -1,4 +1,6 @@
 // The interface through which the rest of a store uses its continuous backup to a bucket.
+
+import { perStore } from '../../core/context.js'
 import type { BucketStats } from '../../types/index.js'
 
 /** The statistics that the uploader reports. `coldBytes` comes from the engine instead. */
@@ -51,3 +53,9 @@ export interface BucketBackup {
   setCloseTimeout(ms: number): void
   close(): Promise<void>
 }
+
+/** Set if this store uploads to a bucket itself, rather than through another process. */
+export const bucketBackup = perStore<BucketBackup>()
+
+/** The bucket URL in the options of a shared store. It is set even if another process does the uploading. */
+export const sharedBucketUrl = perStore<string>()

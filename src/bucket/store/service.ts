@@ -1,8 +1,8 @@
 // The calls that a bucket's thread serves for its parent: uploading an open store, reading its cold segments, and
 // restoring a store.
 
+import type { EntryId } from '../../cluster/interface/calls.js'
 import { attach, type NativeStore } from '../../core/addon/binding.js'
-import type { EntryId } from '../../core/calls/calls.js'
 import { bucketError, closed, invalidArgument, isBucketConflict } from '../../core/errors/errors.js'
 import { now, wait } from '../../core/loop/platform.js'
 import { Link, type LinkPort } from '../../threads/link.js'

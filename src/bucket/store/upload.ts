@@ -1,9 +1,9 @@
 // Implements `upload()`, which waits until the bucket has everything that was written before.
 
-import { UPLOAD } from '../../core/calls/calls.js'
-import { afterEarlierWrites } from '../../core/close.js'
 import type { StoreContext } from '../../core/context.js'
 import { bucketError } from '../../core/errors/errors.js'
+import { afterEarlierWrites } from '../../core/sync.js'
+import { UPLOAD } from './calls.js'
 
 export const unconfigured = (): Error =>
   bucketError(

@@ -2,12 +2,14 @@
 
 import { connect } from 'node:net'
 import type { AppliedIndex } from '../../cluster/chain.js'
+import { CLUSTER_STATS } from '../../cluster/interface/calls.js'
+import { isTemporaryCopy } from '../../cluster/interface/node-settings.js'
 import { Members } from '../../cluster/members.js'
 import { canResume, savedIndexIn } from '../../cluster/saved-index.js'
-import { CLUSTER_STATS } from '../../core/calls/calls.js'
 import type { Writer } from '../../core/calls/writer.js'
 import { writerUnresponsive } from '../../core/errors/error-data.js'
 import { clearInterval, setInterval, timeoutSignal } from '../../core/loop/platform.js'
+import { protection } from '../../integrity/options.js'
 import { remoteWriter } from '../../open/remote.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../../remote/rpc/channel.js'
 import { RpcClient } from '../../remote/rpc/client.js'
@@ -35,7 +37,7 @@ export async function reportedNodes(store: Store): Promise<NodeInfo[]> {
 
 /** Returns the statistics of the node that runs at the store's URL or in its directory, or undefined if none answers. */
 export async function runningNode(store: Store): Promise<ClusterStats | undefined> {
-  if (contextOf(store, 'stats').session.isRemote) return (await store.stats()).cluster
+  if (contextOf(store, 'stats').access.mode === 'connected') return (await store.stats()).cluster
   return askWriter(store, (writer) => writer.call(CLUSTER_STATS, undefined))
 }
 
@@ -47,8 +49,9 @@ export async function askWriter<T>(
   store: Store,
   ask: (writer: Writer) => Promise<T>,
 ): Promise<T | undefined> {
-  const { path, integrity, isTemporary, writer: own } = contextOf(store, 'stats')
-  if (isTemporary) return ask(own)
+  const { path, writer: own } = contextOf(store, 'stats')
+  const integrity = protection(contextOf(store, 'stats'))
+  if (isTemporaryCopy(contextOf(store, 'stats'))) return ask(own)
   const directory = path as string
   // RPC connections are unreferenced, so this timer keeps the process alive.
   const alive = setInterval(() => {}, TIMEOUT_MS)

@@ -1,4 +1,4 @@
-import { NOTE_BACKUP, SAVED_INDEX } from '../../core/calls/calls.js'
+import { NOTE_BACKUP, SAVED_INDEX } from '../../cluster/interface/calls.js'
 import { directoryOf } from '../../core/validate/directory.js'
 import { backUpWithVault } from '../../open/default-vault.js'
 import { contextOf } from '../../store.js'

@@ -1,11 +1,12 @@
 import { resolve } from 'node:path'
 import { type BucketRecord, readBucketRecord } from '../../bucket/record.js'
 import type { UploadStats } from '../../bucket/store/interface.js'
-import { WRITER_STATS } from '../../core/calls/calls.js'
 import { bucketReason } from '../../core/errors/errors.js'
 import { stringifyJson } from '../../core/loop/platform.js'
+import { protection } from '../../integrity/options.js'
 import { listProblems } from '../../problems/problems.js'
 import { isServerUrl } from '../../remote/rpc/address.js'
+import { WRITER_STATS } from '../../stats/calls.js'
 import { contextOf, type Store } from '../../store.js'
 import type { ClusterStats, Problem } from '../../types/index.js'
 import { askWriter, reportedNodes, runningNode, savedIndexOf } from '../cluster/status.js'
@@ -49,8 +50,10 @@ which of the two you see.`,
       const problems = await problemsOf(store)
       if (cluster?.running === false)
         await warnWithoutKeys(store, terminal, 'The node was not asked whether it runs')
-      const { integrity: keys, session } = contextOf(store, 'stats')
-      const isUnchecked = integrity !== undefined && keys === undefined && !session.isRemote
+      const { access } = contextOf(store, 'stats')
+      const keys = protection(contextOf(store, 'stats'))
+      const isUnchecked =
+        integrity !== undefined && keys === undefined && access.mode !== 'connected'
       if (!terminal.isTable) {
         if (isUnchecked) await warnWithoutKeys(store, terminal, 'No MAC was checked')
         const checkpoint = newest === null ? undefined : (newest?.checkpoint ?? '')

@@ -1,4 +1,6 @@
 // The types of the validated options that make a store a cluster node.
+
+import { perStore } from '../../core/context.js'
 import type { Journal } from '../../types/index.js'
 
 /** The peer address of a node, with its credentials for the other nodes. */
@@ -21,3 +23,6 @@ export interface NodeSettings {
   readonly reads: 'current' | 'local'
   readonly link: PeerAddress | undefined
 }
+
+/** Set if the store's directory is a temporary one, because it was opened without one. */
+export const isTemporaryCopy = perStore<boolean>()

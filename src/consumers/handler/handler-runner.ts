@@ -1,10 +1,10 @@
 // Delivers events to a handler in the process that owns the consumer. It takes keys from the schedule, calls the
 // handler, and reports each result to the retry policy in `run/retries.ts`.
 
-import { syncStore } from '../../core/close.js'
 import { isThenable } from '../../core/loop/thenable.js'
 import { resultBudget } from '../../core/loop/turn-budget.js'
 import { readEvents } from '../../core/read/by-position.js'
+import { syncStore } from '../../core/sync.js'
 import { impersonalSummary } from '../../personal/read/impersonal.js'
 import type { HandlerAttempt, KeyUse } from '../../personal/read/key-use.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
@@ -52,8 +52,9 @@ export class HandlerRunner implements DeliveryStrategy {
     this.#crashes = crashes
     this.#finished = new Set(finished)
     // In a shared directory, a process never loses its consumers by blocking. On a node or over a network, it can.
-    const { info, writer, path } = job.context
-    this.#slowEvents = info.isNode || (writer.isOverRpc && path === undefined) ? [] : undefined
+    const { access, info, path } = job.context
+    this.#slowEvents =
+      info.isNode || (access.mode !== 'embedded' && path === undefined) ? [] : undefined
     if (crashes.isSearching) consumer.alarms.after(crashes.searchMs, () => this.#endSearch())
     this.handlers = new RunningHandlers(job.name, job.context.session.health.conditions)
     this.#failures = new FailureReports(job)

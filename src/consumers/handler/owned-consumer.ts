@@ -179,7 +179,7 @@ export class OwnedConsumer implements Consumer {
   #applyKeepsAlive(): this {
     if (this.active) this.#running?.keepAlive(this.#keepsAlive)
     // Nothing else keeps the process alive on standby, or while the consumer waits for a remote writer.
-    const isWaiting = this.#running === undefined || this.#job.context.writer.isOverRpc
+    const isWaiting = this.#running === undefined || this.#job.context.access.mode !== 'embedded'
     this.#alive.set(this.#keepsAlive && isWaiting && !this.#ownership.signal.aborted)
     return this
   }

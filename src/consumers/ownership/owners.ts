@@ -9,6 +9,8 @@
 // under that lease. So a compaction that revokes either can change the consumer's records, whatever its owner is doing.
 
 import type { FencingToken, NewValue } from '../../core/calls/writer.js'
+import type { WriterContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import { consumerRunning, hasCode, isOutdatedDecision } from '../../core/errors/errors.js'
 import { aborted, offAbort, onAbort } from '../../core/loop/abort.js'
 import { Locks } from '../../core/loop/locks.js'
@@ -313,3 +315,5 @@ export class ConsumerOwners {
     return consumerRunning(name, owner?.host === hostname() ? owner.pid : undefined, 'elsewhere')
   }
 }
+
+export const consumerOwners = perStore(({ state }: WriterContext) => new ConsumerOwners(state))

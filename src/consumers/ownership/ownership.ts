@@ -269,7 +269,7 @@ export class Ownership<R extends Run> {
   }
 
   async #release(failure: Failure): Promise<void> {
-    const { writer, session } = this.#role.context
+    const { access, writer, session } = this.#role.context
     const ofLastSave = await this.run?.stopped.then(
       () => undefined,
       (error: unknown) => (isInterruption(error) ? undefined : { error }),
@@ -279,7 +279,7 @@ export class Ownership<R extends Run> {
     const wasOwner = this.run !== undefined && !this.#lost.signal.aborted
     this.#task.stop()
     // The writer handles calls in order, so its reply to any later call proves that the name is free.
-    if (wasOwner && writer.isOverRpc && session.health.problem === undefined)
+    if (wasOwner && access.mode !== 'embedded' && session.health.problem === undefined)
       await within(RELEASE_MS, writer.call(GET_CONSUMER, ''), undefined).catch(() => {})
     this.#enter('closed', this.run)
     const end = failure ?? ofLastSave

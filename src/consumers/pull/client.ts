@@ -1,5 +1,6 @@
 // `consumers.create()`, `receive()` and `settle()`, in the calling process. `pull-consumers.ts` is the writer's side.
 
+import { bucketDurability } from '../../bucket/store/durability.js'
 import type { StoreContext } from '../../core/context.js'
 import { consumerRunning, readOnly, type TetralogError } from '../../core/errors/errors.js'
 import { unlessAborted } from '../../core/loop/abort.js'
@@ -19,6 +20,7 @@ import type { Lease, RecordedEvent, SettleResult } from '../../types/index.js'
 import { refuseWrittenDue } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
 import { consumerName } from '../options.js'
+import { ownConsumers } from '../own.js'
 import { waitFor } from '../store-waits.js'
 import type { ReceiveRequest, SettlementEntry } from './calls.js'
 import {
@@ -42,7 +44,7 @@ export async function createConsumer(
   match: unknown,
   rawOptions: unknown,
 ): Promise<void> {
-  const { session, info, order, writer, ownConsumers, shutdown } = context
+  const { session, info, order, writer, shutdown } = context
   const name = consumerName(rawName)
   const named = session.toKeep(followedFilters(match, 'filter'), 'filter')
   const filters =
@@ -52,8 +54,8 @@ export async function createConsumer(
   session.refuseIfClosed()
   refuseInvalidFilters(session, filters)
   if (info.readOnly) throw readOnly()
-  if (ownConsumers.get(name) === 'handler') throw consumerRunning(name, pid, 'here')
-  const durability = context.durability.resolveForDelivery(options.pull.durability)
+  if (ownConsumers(context).get(name) === 'handler') throw consumerRunning(name, pid, 'here')
+  const durability = bucketDurability(context).resolveForDelivery(options.pull.durability)
   const start = options.start === 'now' ? order.run((slot) => slot.position()) : options.start
   const create = async (): Promise<void> => {
     await writer.call(CREATE_CONSUMER, {
@@ -182,26 +184,27 @@ async function deferIncomplete(
  * error.
  */
 export async function readLeased(
-  { session, writer, durability }: StoreContext,
+  context: StoreContext,
   name: string,
   { grants, durability: wanted }: ReceiveReply,
   signal?: AbortSignal,
 ): Promise<Map<Grant, RecordedEvent>> {
+  const { access, session, writer } = context
   let unread = grants
   try {
     // In a shared directory, this process's view of the log may be behind the writer's.
-    if (writer.isOverRpc && !session.isRemote) await readHead(session)
+    if (access.mode === 'shared' || access.mode === 'attached') await readHead(session)
     const events = await readEvents(
       session,
       grants.map(([position]) => position),
     )
     // The writer has waited for the events, but it knows nothing of a client's vault.
     if (
-      writer.isOverRpc &&
-      durability.appliesToDelivery(wanted) &&
+      access.mode !== 'embedded' &&
+      bucketDurability(context).appliesToDelivery(wanted) &&
       events.some((event) => event?.subject !== undefined)
     )
-      await unlessAborted(durability.confirmKeys(), signal)
+      await unlessAborted(bucketDurability(context).confirmKeys(), signal)
     signal?.throwIfAborted()
     unread = grants.filter((_, index) => events[index] === undefined)
     return new Map(

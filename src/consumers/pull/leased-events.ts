@@ -1,6 +1,7 @@
 // Reads leased events in parts, for a server that passes them on. A call may lease thousands of events of any size, so the
 // server must never hold them all.
 
+import { bucketDurability } from '../../bucket/store/durability.js'
 import type { StoreContext } from '../../core/context.js'
 import { unlessAborted } from '../../core/loop/abort.js'
 import { contentBytes } from '../../core/read/event.js'
@@ -27,18 +28,19 @@ export class LeasedEvents {
     this.left = new Map(grants.map((grant) => [grant[0], grant]))
     this.#context = context
     this.#name = name
-    this.#awaitsKeys = context.writer.isOverRpc && context.durability.appliesToDelivery(durability)
+    this.#awaitsKeys =
+      context.access.mode !== 'embedded' && bucketDurability(context).appliesToDelivery(durability)
   }
 
   /** Reads the events that are left, except those that have since been deleted. */
   async *read(signal: AbortSignal): AsyncGenerator<Lease[]> {
-    const { session, durability } = this.#context
+    const { session } = this.#context
     for (const positions of ascendingRuns(this.left.keys())) {
       const cursor = new Cursor(eventRequest(session, { signal }, () => positionsSpec(positions)))
       try {
         for (let events = await cursor.pull(); events; events = await cursor.pull()) {
           if (this.#awaitsKeys && events.some(({ subject }) => subject !== undefined))
-            await unlessAborted(durability.confirmKeys(), signal)
+            await unlessAborted(bucketDurability(this.#context).confirmKeys(), signal)
           yield events.map((event) => {
             const [position, attempt, id] = this.left.get(event.position) as Grant
             return { event, attempt, lease: leaseText(this.#name, position, id) }
@@ -91,13 +93,13 @@ export async function passOnEvents(
   options: { readonly signal: AbortSignal },
   deliver: (events: LeasedEvents) => Promise<boolean>,
 ): Promise<void> {
-  const { session, writer } = context
+  const { access, session, writer } = context
   await withLeases(context, consumer, options, async (request, received) => {
     const { name } = request
     const events = new LeasedEvents(context, name, received)
     try {
       // In a shared directory, this thread's view of the log may be behind the writer's.
-      if (writer.isOverRpc) await readHead(session)
+      if (access.mode !== 'embedded') await readHead(session)
       noteReceived(context, request, received.grants, false)
       return (await deliver(events)) ? [events] : []
     } finally {

@@ -6,6 +6,8 @@
 //
 // This class routes each call to the consumer's current run, and starts a run if no node has one.
 
+import type { WriterContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import { describe } from '../../core/errors/describe.js'
 import {
   closed,
@@ -22,6 +24,7 @@ import { within } from '../../core/loop/time.js'
 import { withStoredNames } from '../due.js'
 import { refuseWithoutFilter } from '../omissions.js'
 import type { RecordsUpdate } from '../ownership/owners.js'
+import { consumerOwners } from '../ownership/owners.js'
 import type { OwnerReply } from '../ownership/protocol.js'
 import { type ConsumerRecord, nullIfLost, readRecord, unknownConsumer } from '../state/records.js'
 import {
@@ -36,7 +39,7 @@ import {
 } from './calls.js'
 import { whileRenewing } from './held-leases.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
-import { type PullContext, PullRun } from './pull-run.js'
+import { PullRun } from './pull-run.js'
 
 /** While a consumer changes its owner, calls retry every `RETRY_MS` for up to `FAILOVER_MS`. */
 const RETRY_MS = 50
@@ -59,24 +62,24 @@ export interface OtherNodes {
 export class PullConsumerRegistry {
   /** Set if the store is a cluster node. */
   nodes: OtherNodes | undefined
-  readonly #contextOf: () => PullContext
+  readonly #contextOf: () => WriterContext
   readonly #running = new Map<string, PullRun>()
   /** A name's lock is held while its consumer is being started or changed. */
   readonly #locks = new Locks()
 
-  constructor(contextOf: () => PullContext) {
+  constructor(contextOf: () => WriterContext) {
     this.#contextOf = contextOf
   }
 
   async create(given: PullDefinition): Promise<void> {
     const definition = checkDefinition(given)
     const { name } = definition
-    const { session, owners } = this.#contextOf()
+    const { session } = this.#contextOf()
     for (const until = now() + FAILOVER_MS; ; await wait(RETRY_MS)) {
       if (await this.#locks.run(name, () => this.#define(definition)))
         return this.#attach(definition)
       // Another node may be creating it at this moment.
-      const hasOwner = (await owners.ask(name, 'saved')) !== undefined
+      const hasOwner = (await consumerOwners(this.#contextOf()).ask(name, 'saved')) !== undefined
       await session.catchUp?.()
       const isExclusive = hasOwner && (await this.#record(name))?.pull === undefined
       if (isExclusive || now() >= until) throw consumerRunning(name, undefined, 'elsewhere')
@@ -212,7 +215,7 @@ export class PullConsumerRegistry {
   async #find(name: string): Promise<PullRun | OtherNodes | undefined> {
     if (this.#running.has(name)) return this.#running.get(name)
     await this.#stored(name)
-    if (await this.#contextOf().owners.runsElsewhere(name)) return this.nodes
+    if (await consumerOwners(this.#contextOf()).runsElsewhere(name)) return this.nodes
     return (await this.#start(name, () => this.#stored(name))) ?? this.nodes
   }
 
@@ -270,7 +273,7 @@ export class PullConsumerRegistry {
   /** Changes a consumer while it is stopped. A pull consumer is stopped for the change, and its receivers wait. */
   whileStopped<T>(name: string, change: RecordsUpdate<T>): Promise<T> {
     return this.#locks.run(name, async () => {
-      const run = (): Promise<T> => this.#contextOf().owners.whileStopped(name, change)
+      const run = (): Promise<T> => consumerOwners(this.#contextOf()).whileStopped(name, change)
       const record = await this.#record(name).catch(nullIfLost)
       return record?.pull === undefined ? run() : this.#preempt(name, run)
     })
@@ -280,7 +283,11 @@ export class PullConsumerRegistry {
     // A run here saves for the last time while it still has its lease.
     await this.#running.get(name)?.stop()
     if (this.nodes === undefined) return work()
-    await this.#contextOf().owners.ask(name, 'saved')
+    await consumerOwners(this.#contextOf()).ask(name, 'saved')
     return this.nodes.preempt(name, work)
   }
 }
+
+export const pullConsumers = perStore(
+  (context: WriterContext) => new PullConsumerRegistry(() => context),
+)

@@ -5,7 +5,7 @@ import type { WriterContext } from '../../core/context.js'
 import { consumerRunning, hasCode } from '../../core/errors/errors.js'
 import { clearInterval, now, setInterval } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
-import type { ConsumerOwners } from '../ownership/owners.js'
+import { consumerOwners } from '../ownership/owners.js'
 import { Ownership } from '../ownership/ownership.js'
 import type { OwnerReply } from '../ownership/protocol.js'
 import { LogConsumer } from '../run/consumer.js'
@@ -19,10 +19,6 @@ const IDLE_MS = 10_000
 /** How long `receive()` waits for the run to read the events that were appended before the call. */
 const READING_MS = 2000
 
-export interface PullContext extends WriterContext {
-  readonly owners: ConsumerOwners
-}
-
 export class PullRun {
   /** Resolves when the checkpoint is saved and the name is released. Rejects with the error that ended the run, if any. */
   readonly stopped: Promise<void>
@@ -35,7 +31,7 @@ export class PullRun {
 
   /** Takes the name, and then calls `define` and starts the run. Returns undefined if the name has another owner. */
   static async start(
-    context: PullContext,
+    context: WriterContext,
     name: string,
     define: () => Promise<PullDefinition>,
     leaseOf: () => Promise<string | undefined> | undefined,
@@ -44,7 +40,7 @@ export class PullRun {
     let started: Promise<PullRun> | undefined
     const ownership = new Ownership<LogConsumer>({
       ...{ context, name, owner, runsOnce: true },
-      hold: (call) => context.owners.hold(name, owner, call),
+      hold: (call) => consumerOwners(context).hold(name, owner, call),
       async prepare() {
         const definition = await define()
         const { order, due } = definition

@@ -2,7 +2,7 @@
 // the writer for leases, runs the handler for their events, and reports the results.
 
 import { inspect } from 'node:util'
-import { mayConfirmLater } from '../../bucket/store/durability.js'
+import { bucketDurability, mayConfirmLater } from '../../bucket/store/durability.js'
 import { isLogReplaced } from '../../core/errors/error-data.js'
 import { closed, consumerClosed, hasCode } from '../../core/errors/errors.js'
 import { offAbort, onAbort, unlessAborted, withEither } from '../../core/loop/abort.js'
@@ -205,7 +205,7 @@ export class Worker implements Consumer {
   }
 
   get #waitsForBucket(): boolean {
-    return this.#job.context.durability.appliesToDelivery(this.#job.options.durability)
+    return bucketDurability(this.#job.context).appliesToDelivery(this.#job.options.durability)
   }
 
   async #rejoin(): Promise<void> {

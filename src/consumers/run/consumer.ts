@@ -9,11 +9,11 @@
 //
 // Whenever one of them has changed something, it calls `onChange()`, which starts whatever work has become possible.
 
-import { syncStore } from '../../core/close.js'
 import { consumerClosed, hasCode } from '../../core/errors/errors.js'
 import { publishChange } from '../../core/health/telemetry.js'
 import { within } from '../../core/loop/time.js'
 import { Waiters } from '../../core/loop/waiters.js'
+import { syncStore } from '../../core/sync.js'
 import { revealed } from '../encrypted-errors.js'
 import { CLOSING_MS } from '../options.js'
 import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/protocol.js'

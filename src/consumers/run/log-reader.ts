@@ -1,7 +1,7 @@
 // Reads the log for a running consumer, and adds each event to the schedule, or to the timer queue if the consumer has
 // `due`. It pauses while the window is full, or while an urgent save is pending.
 
-import { confirmingTask, mayConfirmLater } from '../../bucket/store/durability.js'
+import { bucketDurability, confirmingTask, mayConfirmLater } from '../../bucket/store/durability.js'
 import { nextTick } from '../../core/loop/platform.js'
 import type { Task } from '../../core/loop/task.js'
 import { type FollowedBatch, Follower } from '../../core/subscribe/follower.js'
@@ -73,10 +73,10 @@ export class LogReader {
       if (this.#isLive && schedule.windowKeys.size === 0) consumer.retries.noteEpoch()
       const batch = await this.follower.next()
       const last = batch?.events.at(-1)
-      if (last !== undefined && context.durability.appliesToDelivery(this.#durability)) {
+      if (last !== undefined && bucketDurability(context).appliesToDelivery(this.#durability)) {
         this.#isLive = false
         await this.#confirming.retry(
-          () => context.durability.confirm(last.position),
+          () => bucketDurability(context).confirm(last.position),
           mayConfirmLater,
         )
       }

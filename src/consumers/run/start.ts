@@ -76,7 +76,7 @@ export async function prepare(
   lost?: AbortSignal,
 ): Promise<PreparedRun> {
   const { context, name, filters, pull, options, owner } = job
-  const { session, writer, time } = context
+  const { access, session, writer, time } = context
   const { order, concurrency } = options
   const stored = job.startsAfresh ? await afresh(job) : await readRecord(context.state, name)
   const due = withStoredNames(options.due, stored?.due)
@@ -91,7 +91,7 @@ export async function prepare(
     ...stored,
     ...{ after, since, order, filters, due, pull, waiting: kept?.waiting, timers: kept?.timers },
     outage: stored?.outage ?? { isOn: false, firstSuccesses: 0 },
-    owner: writer.isOverRpc ? owner : undefined,
+    owner: access.mode !== 'embedded' ? owner : undefined,
     leasing: pull && { ...stored?.leasing, leases: kept?.leasing?.leases ?? [], upTo: undefined },
   }
   const write: SaveCall = async (saved) => {

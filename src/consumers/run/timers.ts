@@ -58,8 +58,8 @@ export class Timers {
    * wrong.
    */
   async writerTime(): Promise<number> {
-    const { session, info, writer, time } = this.#state.context
-    if (!session.isRemote && !info.isNode) return time.now()
+    const { access, info, writer, time } = this.#state.context
+    if (access.mode !== 'connected' && !info.isNode) return time.now()
     const now = await writer.call(READ_CLOCK, undefined)
     this.#state.clockOffset = now - time.now()
     return now

@@ -1,7 +1,6 @@
 // The TypeScript side of the boundary to the Rust engine, and the only module in src/ that loads the addon. The addon's
 // declarations are in addon.ts, which is generated from crates/node. Other folders import them through this module.
 import native from '#binding'
-import type { Integrity } from '../../integrity/options.js'
 import type * as generated from './addon.js'
 
 export type * from './addon.js'
@@ -63,7 +62,6 @@ export interface NativeOptions
     generated.NativeOpenOptions,
     'path' | 'isNode' | 'origin' | 'objects' | 'opening' | 'onOutcomes'
   > {
-  readonly integrity?: Integrity | undefined
   /** Not read when opening: it is passed to each call of `compressNext()`. */
   readonly compressAfterBytes?: number | undefined
 }

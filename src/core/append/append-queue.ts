@@ -8,7 +8,6 @@
 // an earlier call, such as a deletion. `OutdatedAppends` resends those that a new declaration of personal data has
 // outdated. See docs/internals/append.md.
 
-import { requireTransactions, type Transactions } from '../../cluster/transactions.js'
 import type { CopyRecorder } from '../../personal/append/copied-envelopes.js'
 import type { Encryption } from '../../personal/append/envelope-packer.js'
 import { renewAppends } from '../../personal/append/renewal.js'
@@ -44,6 +43,8 @@ import type { CommandAppend, ReadBack } from './read-back.js'
 import { Outcomes } from './receipt.js'
 import type { Repeats } from './repeats.js'
 import { type AppendedEntities, Submission } from './submission.js'
+import type { AppendTransactions } from './transaction-option.js'
+import { requireTransactions } from './transaction-option.js'
 
 // A submission of this size is handed over before the tick ends, so that the writer can work while the rest is packed.
 const PART_BYTES = 3 * 1024
@@ -69,7 +70,7 @@ export class AppendQueue {
    */
   durability: BucketWait | undefined
   /** Set on a node whose journal can commit an entry together with a program's rows. */
-  transactions: Transactions | undefined
+  transactions: AppendTransactions | undefined
   needs: ConditionNeeds | undefined
   copyRecorder: CopyRecorder | undefined
   onRecordedAhead: ((seconds: number) => void) | undefined

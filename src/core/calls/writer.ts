@@ -1,4 +1,4 @@
-// The interface through which features change a store. The writer may be in this thread or behind RPC, and callers need
+// The interface through which the parts of the package change a store. The writer may be in this thread or behind RPC, and callers need
 // not know which. Each call is described by a `CallDeclaration`.
 
 import type { Permission } from '../permissions.js'
@@ -75,8 +75,8 @@ export interface Call<Request = never, Reply = unknown> {
 }
 
 /**
- * Describes a call to both clients and servers. The feature that makes the call declares it, and `open/handlers.ts`
- * binds it to its handler.
+ * Describes a call to both clients and servers. The part that makes the call declares it, and binds it to its
+ * handler in its part.ts.
  */
 export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
   /** The call's name in the RPC protocol. */
@@ -117,8 +117,6 @@ export interface CallDeclaration<Args = never, Result = unknown, C = Call> {
 }
 
 export interface Writer {
-  /** Whether calls reach the writer over RPC, in which case other processes may call it too. */
-  readonly isOverRpc: boolean
   /** Makes a call. Its arguments must stay as they are until it settles. */
   call<Args, Result, C>(
     declared: CallDeclaration<Args, Result, C>,

@@ -1,8 +1,8 @@
 // Defines `TetralogError`. 'tetralog/client' runs in browsers and uses this file, so it must not import from Node.js.
 
-import { ERROR_BRAND } from '../../proof/signed-formats.js'
 import type { ErrorDetails } from '../../types/errors.js'
 import { receiptOf } from '../append/versions.js'
+import { ERROR_BRAND } from './brand.js'
 
 export type { ErrorDetails }
 

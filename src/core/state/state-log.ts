@@ -77,6 +77,8 @@ function ignoreLoss(error: unknown): undefined {
 }
 
 export class StateLog {
+  /** Set while a bucket keeps restore points of the store. See unchanged.ts. */
+  skipsUnchanged = false
   /** Whether other nodes also set values, so that ordering writes in this process is not enough to prevent races. */
   readonly isReplicated: boolean
   /** Counts the commits of this object that have ended, whether or not they succeeded. */

@@ -1,8 +1,8 @@
 // The two ways in which values reach the state log: directly through the engine, or over RPC.
 
 import type { NativeStore } from '../addon/binding.js'
+import { SET_VALUES } from '../calls/declared.js'
 import type { Writer } from '../calls/writer.js'
-import { SET_VALUES } from './calls.js'
 import type { SetValues } from './state-log.js'
 
 export function intoEngine(native: NativeStore): SetValues {

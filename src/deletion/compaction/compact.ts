@@ -2,15 +2,20 @@
 // cleaned up here first, because the engine does not know what they contain.
 
 import { keepsCopies, removalMark } from '../../bucket/removal-mark.js'
+import { bucketBackup } from '../../bucket/store/interface.js'
+import { clusterNode } from '../../cluster/interface/node.js'
 import { keyId, type NativeCompaction } from '../../core/addon/binding.js'
 import { reportProgress, withProgress } from '../../core/calls/progress.js'
 import type { Call } from '../../core/calls/writer.js'
-import type { StoreContext } from '../../core/context.js'
+import type { StoreContext, WriterContext } from '../../core/context.js'
 import { isOutdatedDecision, keyError } from '../../core/errors/errors.js'
 import { channels, traced } from '../../core/health/telemetry.js'
 import { unlessAborted } from '../../core/loop/abort.js'
 import { boolean, optionalSignal, readFields } from '../../core/validate/options.js'
 import { progressListener } from '../../core/validate/progress.js'
+import { projectionRegistry } from '../../folds/projections/registry.js'
+import { recentStates } from '../../folds/recent-states.js'
+import { protection } from '../../integrity/options.js'
 import { readStats } from '../../stats/stats.js'
 import type { Compacted, Progress, UnreadableState } from '../../types/index.js'
 import {
@@ -20,7 +25,6 @@ import {
   type CompactionResult,
   type Unpurged,
 } from '../calls.js'
-import type { DeletionContext } from '../context.js'
 import { compactFiles, filesLeft } from './compact-files.js'
 import { outstandingPurge, withBucketPurge } from './purge-bucket.js'
 import { purgeStates, removeOutdatedStates } from './purge-states.js'
@@ -41,7 +45,7 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
   const onProgress = progressListener<Progress>(fields.onProgress)
   context.session.refuseIfClosed()
   signal?.throwIfAborted()
-  const { session, writer, order, recentStates } = context
+  const { session, writer, order } = context
   const report = (progress: Progress): void => {
     session.renewSource()
     onProgress?.(progress)
@@ -71,13 +75,13 @@ export async function compactStore(context: StoreContext, options: unknown): Pro
     return await (dryRun ? compact() : traced(channels.compaction, { path: context.path }, compact))
   } finally {
     session.renewSource()
-    if (!dryRun) recentStates.clear()
+    if (!dryRun) recentStates(context).clear()
   }
 }
 
 /** The writer's side of `compact()`. */
 export async function compactHere(
-  context: DeletionContext,
+  context: WriterContext,
   { rekey, purgeBucket, dryRun, keyId: wanted }: Compaction,
   call: Call<Progress>,
 ): Promise<CompactionResult> {
@@ -114,7 +118,7 @@ export async function compactHere(
       }
     }
   })
-  if (purgeBucket) await context.cluster?.purges.request('buckets')
+  if (purgeBucket) await clusterNode(context)?.purges.request('buckets')
   await unlessAborted(purged, signal)
   const { bucketUntil, journalUntil, bucketKeepsVersions } = await unpurgedHere(context)
   return {
@@ -126,7 +130,7 @@ export async function compactHere(
 }
 
 function andPurgeBucket(
-  context: DeletionContext,
+  context: WriterContext,
   what: NativeCompaction,
   purgeBucket: boolean,
   compact: () => Promise<CompactionResult>,
@@ -147,8 +151,10 @@ function andPurgeBucket(
   return withBucketPurge(context, { endsHistory, compact, purgedMark })
 }
 
-const firstKeyId = ({ integrity }: StoreContext): string | undefined =>
-  integrity && Buffer.from(keyId(integrity.keys[0])).toString('hex')
+function firstKeyId(context: StoreContext): string | undefined {
+  const integrity = protection(context)
+  return integrity && Buffer.from(keyId(integrity.keys[0])).toString('hex')
+}
 
 const withUnreadable = (
   compacted: CompactionResult,
@@ -157,25 +163,25 @@ const withUnreadable = (
   states.length === 0 ? compacted : { ...compacted, unreadableStates: states }
 
 /** Purges from this node's files the deletions that a compaction on any node has made final. */
-export async function compactFinal(context: DeletionContext, purgeBucket: boolean): Promise<void> {
-  const { session, projections, recentStates } = context
+export async function compactFinal(context: WriterContext, purgeBucket: boolean): Promise<void> {
+  const { session } = context
   const { deletionEpoch } = session.native
-  await projections.renew()
+  await projectionRegistry(context).renew()
   await traced(channels.compaction, { path: session.path }, () =>
     andPurgeBucket(context, 'final', purgeBucket, () =>
       compactFiles(session, 'final', deletionEpoch),
     ),
   )
-  recentStates.clear()
+  recentStates(context).clear()
 }
 
-export async function unpurgedHere(context: DeletionContext): Promise<Unpurged> {
+export async function unpurgedHere(context: WriterContext): Promise<Unpurged> {
   const hasFilesLeft = (filesLeft.get(context.session.addon) ?? 0) > 0
   const { bucket, bucketUntil } = (await outstandingPurge(context)) ?? {}
-  const journalUntil = await context.cluster?.deletedDataUntil()
-  const hasFormerBucket = context.bucket?.formerUrl !== undefined
+  const journalUntil = await clusterNode(context)?.deletedDataUntil()
+  const hasFormerBucket = bucketBackup(context)?.formerUrl !== undefined
   const hasCopies = await keepsCopies(context)
-  const bucketKeepsVersions = context.bucket?.keepsVersions === true
+  const bucketKeepsVersions = bucketBackup(context)?.keepsVersions === true
   return {
     hasFilesLeft,
     hasCopies,

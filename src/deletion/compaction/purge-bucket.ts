@@ -4,6 +4,7 @@ import { readBucketRecord, withPurge, writeBucketRecord } from '../../bucket/rec
 import { NOTHING_REMOVED, removalMark } from '../../bucket/removal-mark.js'
 import { restorePointsExpiry } from '../../bucket/restore-points.js'
 import type { OutstandingPurge, PurgingCompaction } from '../../bucket/store/interface.js'
+import { bucketBackup } from '../../bucket/store/interface.js'
 import type { WriterContext } from '../../core/context.js'
 import { CodedError } from '../../core/errors/errors.js'
 import { dateNow } from '../../core/loop/platform.js'
@@ -21,9 +22,11 @@ export interface CompactionWithPurge<T> {
  * recorded for later.
  */
 export async function withBucketPurge<T>(
-  { bucket, directory, info }: WriterContext,
+  context: WriterContext,
   compaction: PurgingCompaction<T>,
 ): Promise<CompactionWithPurge<T>> {
+  const { directory, info } = context
+  const bucket = bucketBackup(context)
   const { endsHistory } = compaction
   if (bucket !== undefined) {
     const { result, purged } = await bucket.purgeAfter(compaction)
@@ -44,7 +47,8 @@ export async function withBucketPurge<T>(
 export async function outstandingPurge(
   context: WriterContext,
 ): Promise<OutstandingPurge | undefined> {
-  const { bucket, directory } = context
+  const { directory } = context
+  const bucket = bucketBackup(context)
   if (bucket !== undefined) return bucket.outstandingPurge()
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
   if (record === undefined) return undefined

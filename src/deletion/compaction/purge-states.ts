@@ -3,11 +3,15 @@
 
 import { readBucketRecord } from '../../bucket/record.js'
 import { eraseFilterTerms, passDeletedEvents } from '../../consumers/compaction.js'
+import type { WriterContext } from '../../core/context.js'
 import { stateUnreadable } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
 import { LogQuery } from '../../core/read/query.js'
 import { readVersion } from '../../core/read/single-events.js'
 import { holdName } from '../../folds/expiry-step.js'
+import { programNeeds } from '../../folds/needs.js'
+import { projectionRegistry } from '../../folds/projections/registry.js'
+import { recentStates } from '../../folds/recent-states.js'
 import { finishSaves } from '../../folds/saving.js'
 import { newestExpired } from '../../folds/snapshots/expired.js'
 import { FilterTerms } from '../../folds/snapshots/filter-terms.js'
@@ -32,21 +36,20 @@ import {
 } from '../../folds/snapshots/saved-states.js'
 import { removePassedNotes } from '../../sql/projection/outdated.js'
 import type { KeptFilter, UnreadableState } from '../../types/index.js'
-import type { DeletionContext } from '../context.js'
 
 /**
  * Advances consumers and saved states past the deletions so far. Returns the epoch up to which deletions may be purged,
  * the states that this runtime could not read, and the filters that keep terms of deleted events.
  */
 export async function purgeStates(
-  context: DeletionContext,
+  context: WriterContext,
   signal: AbortSignal | undefined,
 ): Promise<{
   readonly deletionEpoch: number
   readonly unreadable: readonly UnreadableState[]
   readonly keptFilters: readonly KeptFilter[]
 }> {
-  const { session, state, info, projections } = context
+  const { session, state, info } = context
   const { deletionEpoch, hasExpired } = session.native
   // The engine will refuse the compaction anyway.
   if (info.readOnly) return { deletionEpoch, unreadable: [], keptFilters: [] }
@@ -57,8 +60,11 @@ export async function purgeStates(
       finishSaves(context),
       removePassedNotes(context, deletionEpoch),
     ])
-  await Promise.all([renewStates(session, state, STATES_OF_ENTITIES), projections.renew()])
-  await projections.removeExcess(context.needs)
+  await Promise.all([
+    renewStates(session, state, STATES_OF_ENTITIES),
+    projectionRegistry(context).renew(),
+  ])
+  await projectionRegistry(context).removeExcess(programNeeds(context))
   const { unreadable } = await removeOutdatedStates(context, false, signal)
   const keptFilters =
     deletionEpoch > 0 || hasExpired ? await eraseTerms(context, deletionEpoch, signal) : []
@@ -71,11 +77,11 @@ export async function purgeStates(
  * States without a readable head stay, and are returned, because they may be the only record of expired events.
  */
 export async function removeOutdatedStates(
-  context: DeletionContext,
+  context: WriterContext,
   dryRun: boolean,
   signal: AbortSignal | undefined,
 ): Promise<{ readonly bytes: number; readonly unreadable: readonly UnreadableState[] }> {
-  const { session, state, recentStates } = context
+  const { session, state } = context
   // Folds save their states in the background, so wait for those writes.
   await state.settled()
   let bytes = 0
@@ -93,7 +99,7 @@ export async function removeOutdatedStates(
     if (value === undefined || head === undefined) {
       const isUseless =
         entity === undefined
-          ? !dryRun && (await context.projections.isLeftOver(name))
+          ? !dryRun && (await projectionRegistry(context).isLeftOver(name))
           : await isDeleted(context, entity)
       if (isUseless) {
         if (!dryRun) await state.set('snapshot', name, undefined, -1)
@@ -133,7 +139,7 @@ export async function removeOutdatedStates(
     signal?.throwIfAborted()
     await Promise.all(page.map(examine))
   }
-  if (!dryRun) recentStates.clear()
+  if (!dryRun) recentStates(context).clear()
   const keys = [...unreadable.keys()].sort()
   return { bytes, unreadable: keys.map((key) => unreadable.get(key) as UnreadableState) }
 }
@@ -143,11 +149,12 @@ export async function removeOutdatedStates(
  * get the current deletion epoch, so the projection could not use it after the purge.
  */
 async function refuseIfNeeded(
-  { projections }: DeletionContext,
+  context: WriterContext,
   key: string,
   state: UnreadableState,
 ): Promise<void> {
-  const { projection, name = '' } = (await projections.records.read(key as StateKey)) ?? {}
+  const { projection, name = '' } =
+    (await projectionRegistry(context).records.read(key as StateKey)) ?? {}
   if (projection?.hidden === undefined) return
   const advice = `nothing was purged, so compact once with that runtime as the writer, or give up the state with retention.release('${holdName(name, key)}')`
   throw stateUnreadable(state, projection.hidden.entity, projection.hidden.version, advice)
@@ -157,7 +164,7 @@ async function refuseIfNeeded(
  * Whether all events of an entity are deleted. Expired events do not count as deleted, because its states may still
  * need them.
  */
-async function isDeleted({ session }: DeletionContext, entity: string): Promise<boolean> {
+async function isDeleted({ session }: WriterContext, entity: string): Promise<boolean> {
   if (entity === '' || (await readVersion(session, entity)) >= 0) return false
   return (await newestExpired(session, entity)) < 0
 }
@@ -167,28 +174,30 @@ async function isDeleted({ session }: DeletionContext, entity: string): Promise<
  * returns the filters that keep some because they are in use.
  */
 async function eraseTerms(
-  context: DeletionContext,
+  context: WriterContext,
   deletionEpoch: number,
   signal: AbortSignal | undefined,
 ): Promise<readonly KeptFilter[]> {
-  const { session, state, projections, recentStates } = context
+  const { session, state } = context
   const terms = new FilterTerms(session, state)
-  await projections.eraseTerms(terms)
+  await projectionRegistry(context).eraseTerms(terms)
   await eraseFilterTerms(context, terms)
   for (const { name, match } of await ruleRecords(session, state).readable())
     terms.keep({ kind: 'retention', name }, await terms.erased(match))
   await removeCachedQueries(context, terms, signal)
-  recentStates.clear()
+  recentStates(context).clear()
   await terms.finish(deletionEpoch)
   return terms.keptFilters
 }
 
 /** Removes the states that `load()` and `execute()` saved for queries with a term that no visible event has. */
 async function removeCachedQueries(
-  { session, state, projections: { records } }: DeletionContext,
+  context: WriterContext,
   terms: FilterTerms,
   signal: AbortSignal | undefined,
 ): Promise<void> {
+  const { session, state } = context
+  const { records } = projectionRegistry(context)
   const names = new Set<string>()
   for await (const page of listSavedStates(state, STATES_OF_QUERIES))
     for (const { name } of page) names.add(name)

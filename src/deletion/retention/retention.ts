@@ -2,9 +2,11 @@
 // expires.
 
 import { isDeepStrictEqual } from 'node:util'
+import { bucketDurability } from '../../bucket/store/durability.js'
 import type { NativeExpiry } from '../../core/addon/binding.js'
 import type { Effect } from '../../core/calls/writer.js'
-import type { StoreContext } from '../../core/context.js'
+import type { StoreContext, WriterContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import {
   fromNative,
   invalidArgument,
@@ -28,7 +30,10 @@ import type { StateLog } from '../../core/state/state-log.js'
 import { boolean, readFields } from '../../core/validate/options.js'
 import { wellFormed } from '../../core/validate/text.js'
 import type { ExpiryStep, Hold } from '../../folds/expiry-step.js'
+import { programNeeds } from '../../folds/needs.js'
+import { ownProjections } from '../../folds/projections/own.js'
 import type { ProjectionRegistry } from '../../folds/projections/registry.js'
+import { projectionRegistry } from '../../folds/projections/registry.js'
 import {
   type CheckedRule,
   type RuleRecords,
@@ -63,10 +68,10 @@ const VAULT: Hold = {
 }
 
 export function retentionOf(context: StoreContext): Retention {
-  const { session, state, writer, order, ownProjections, durability } = context
+  const { session, state, writer, order } = context
   /** Programs set their rules at every start, so only a rule that has changed waits for the bucket. */
   function change<T>(name: string, call: () => Promise<T>): Promise<T> {
-    if (durability.level !== 'default') return order.run(call)
+    if (bucketDurability(context).level !== 'default') return order.run(call)
     // A rule that cannot be read equals no other, and so counts as changed.
     const read = () =>
       ruleRecords(session, state)
@@ -79,7 +84,7 @@ export function retentionOf(context: StoreContext): Retention {
       hasChanged = !isDeepStrictEqual(before, await read())
       return result
     }
-    return durability.afterChange(
+    return bucketDurability(context).afterChange(
       () => order.run(compared),
       () => hasChanged,
     )
@@ -99,7 +104,7 @@ export function retentionOf(context: StoreContext): Retention {
       return { events: await writer.call(RULE_DRY_RUN, checked) }
     }
     // The rule must take into account projections that are still starting.
-    const begun = Promise.allSettled([...ownProjections].map(({ begun }) => begun))
+    const begun = Promise.allSettled([...ownProjections(context)].map(({ begun }) => begun))
     return change(checked.name, () =>
       begun.then(whenChecked).then(() => writer.call(SET_RULE, checked)),
     )
@@ -117,8 +122,10 @@ export function retentionOf(context: StoreContext): Retention {
     },
     async release(name) {
       const checked = wellFormed(name, 'name')
-      context.needs.forget()
-      return durability.afterChange(() => order.run(() => writer.call(RELEASE_HOLD, checked)))
+      programNeeds(context).forget()
+      return bucketDurability(context).afterChange(() =>
+        order.run(() => writer.call(RELEASE_HOLD, checked)),
+      )
     },
   }
 }
@@ -441,3 +448,8 @@ export class RetentionRules {
 function intervalOf({ maxAgeMs = RUNS_PER_MAX_AGE * HOUR_MS }: CheckedRule): number {
   return Math.min(Math.max(maxAgeMs / RUNS_PER_MAX_AGE, MINUTE_MS), 24 * HOUR_MS)
 }
+
+export const retentionRules = perStore((context: WriterContext) => {
+  const { session, state, info, time } = context
+  return new RetentionRules(session, state, info, time, projectionRegistry(context))
+})

@@ -94,7 +94,7 @@ export function isStoredAsApplied<S>(
 ): boolean | Promise<boolean> {
   const { context, fold } = request
   if (receipt.duplicate || receipt.version !== events[0]?.version) return false
-  if (!context.session.isRemote) return true
+  if (context.access.mode !== 'connected') return true
   if (sent !== undefined) return hasSamePayloads(fold, events, sent)
   // A busy server omits the events. If they cannot be read either, a load reports why.
   const window = { from: receipt.position, asOf: receipt.lastPosition, decrypt: false }

@@ -6,6 +6,7 @@ import { recentOf } from '../keeping.js'
 import type { LoadedState } from '../load.js'
 import { loadNow } from '../load-now.js'
 import type { RecentState, Stamp } from '../recent-states.js'
+import { recentStates } from '../recent-states.js'
 import { isSameStamp, isUndisturbed, stampNow, stampSince } from '../snapshots/stamps.js'
 import { isOwn } from '../trust.js'
 import { firstCopy, OwnState } from './own-state.js'
@@ -29,8 +30,9 @@ export function basisOf<S>(own: OwnState<S>, offset: number, isGuess: boolean): 
 }
 
 function keptOf<S>({ context, fold, input }: CommandRequest<S>): RecentState<S> | undefined {
-  if (fold.name === undefined || input.entity === undefined || context.isLimited) return undefined
-  const kept = context.recentStates.get(input.stateKey(fold.name))
+  if (fold.name === undefined || input.entity === undefined || context.access.isLimited)
+    return undefined
+  const kept = recentStates(context).get(input.stateKey(fold.name))
   return kept && isOwn(context, fold, input, kept) ? (kept as RecentState<S>) : undefined
 }
 
@@ -39,7 +41,7 @@ function keptOf<S>({ context, fold, input }: CommandRequest<S>): RecentState<S> 
  */
 export function guessedBasis<S>(request: CommandRequest<S>): Basis<S> | undefined {
   const { context } = request
-  const kept = context.recentStates.areMostlyCurrent ? keptOf(request) : undefined
+  const kept = recentStates(context).areMostlyCurrent ? keptOf(request) : undefined
   if (kept === undefined || kept.needsCheck || !isUndisturbed(context, kept.stamp)) return undefined
   return basisOf(new OwnState(request, kept, true), kept.offset, true)
 }
@@ -56,7 +58,7 @@ export function basisNow<S>(request: CommandRequest<S>, since: number): Basis<S>
   if (stamp === undefined) return undefined
   const kept = keptOf(request)
   if (kept && isCurrent(kept, stamp, context.session.points.version(entity))) {
-    context.recentStates.noteUse(true)
+    recentStates(context).noteUse(true)
     return basisOf(new OwnState(request, kept, true), kept.offset, false)
   }
   const loaded = loadNow(context, fold, input, stamp, kept)
@@ -83,13 +85,13 @@ function basisAfterLoad<S>(
   isRetry: boolean,
 ): Basis<S> {
   const { context, fold, input, options } = request
-  const { recentStates } = context
+
   const { offset, stamp, isChecked } = loaded
   const wasOutdated = before !== undefined && !isCurrent(before, stamp, offset)
-  if (before !== undefined) recentStates.noteUse(!wasOutdated)
+  if (before !== undefined) recentStates(context).noteUse(!wasOutdated)
   const clone = firstCopy(request, loaded.state)
   if (clone === undefined) {
-    if (before !== undefined) recentStates.delete(before.key)
+    if (before !== undefined) recentStates(context).delete(before.key)
     const { state, position } = loaded
     const original = { position, hasChanged: changeDetector(state) }
     return { state, offset, stamp, own: undefined, original, isGuess: false, isChecked }
@@ -100,7 +102,7 @@ function basisAfterLoad<S>(
   entry.isTree = clone.isTree
   const own = new OwnState(request, entry, false)
   own.isUncacheable = loaded.isPartial || loaded.keys !== undefined
-  if (before !== undefined || recentStates.admits()) own.admit()
+  if (before !== undefined || recentStates(context).admits()) own.admit()
   own.offer(clone)
   return { state: clone.state, offset, stamp, own, isGuess: false, isChecked }
 }

@@ -13,12 +13,14 @@ import { commandBudget } from '../../core/loop/turn-budget.js'
 import type { EventType, Executed, ExecutedOver, Fold, Receipt } from '../../types/index.js'
 import type { FoldInput } from '../input.js'
 import { type LoadedState, loadState } from '../load.js'
+import { recentStates } from '../recent-states.js'
 import { isSameStamp } from '../snapshots/stamps.js'
 import { withAbortGrace } from './aborting.js'
 import { CommandAttempt, type Decider, hasTransaction, isKnownAsync } from './attempt.js'
 import { type Basis, basisNow, guessedBasis, loadedBasis } from './basis.js'
+import { contention } from './contention.js'
 import type { DecisionAppend } from './decision-append.js'
-import { Turn } from './decision-locks.js'
+import { decisionLocks, Turn } from './decision-locks.js'
 import { type QueuedCommand, runFollowers } from './followers.js'
 import { currentDecision, decideAs, refuseNested } from './nesting.js'
 import { loadAsOf, loadedOutcome, outcomeOf } from './outcome.js'
@@ -83,21 +85,22 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
     decide: Decide<S>,
     options: CommandOptions,
   ) {
-    const { session, writer } = context
+    const { access, session, writer } = context
     const { idempotencyKey, attempts, signal } = options
     const isOnNode = session.catchUp !== undefined
     this.context = context
     this.fold = fold
     this.input = input
     this.options = options
-    this.ticket = context.decisionLocks.tickets++
+    this.ticket = decisionLocks(context).tickets++
     this.mustCatchUp =
-      isOnNode && (idempotencyKey !== undefined || attempts === 1 || context.isLimited === true)
+      isOnNode &&
+      (idempotencyKey !== undefined || attempts === 1 || context.access.isLimited === true)
     this.hasCaughtUp = !isOnNode
     this.#decide = decide
     this.#earlier = context.order.settled()
     this.#lock =
-      writer.isOverRpc || isOnNode ? new SharedLock(writer, input.key, signal) : undefined
+      access.mode !== 'embedded' || isOnNode ? new SharedLock(writer, input.key, signal) : undefined
     this.refuseOtherLog = session.pinLog()
     this.#isPrepared = !this.#needsLock && !this.#earlier && !this.#within
     const isRepeat = idempotencyKey !== undefined && isRecentKey(context, idempotencyKey)
@@ -106,7 +109,10 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
 
   /** Taking the lock also rejects a read-only token, before `decide` runs. */
   get #needsLock(): boolean {
-    return this.options.attempts < MIN_OPTIMISTIC_ATTEMPTS || this.context.hasReadToken === true
+    return (
+      this.options.attempts < MIN_OPTIMISTIC_ATTEMPTS ||
+      (this.context.access.permission === 'read') === true
+    )
   }
 
   get #maySpeculate(): boolean {
@@ -114,12 +120,12 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
   }
 
   get mayFollow(): boolean {
-    const { session } = this.context
+    const { access, session } = this.context
     const key = this.options.idempotencyKey
     if (!this.#maySpeculate || isKnownAsync(this.#decide) || hasTransaction(this)) return false
     try {
       // A client leaves it to the engine to recognise a repeated append.
-      return key === undefined || session.isRemote || isUnusedNow(session, key)
+      return key === undefined || access.mode === 'connected' || isUnusedNow(session, key)
     } catch {
       // The command meets the error again in a turn of its own.
       return false
@@ -172,7 +178,7 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
   }
 
   #queue(): Turn | Promise<Turn> {
-    const turn = this.context.decisionLocks.acquire(this.input.key, this.options.signal, this)
+    const turn = decisionLocks(this.context).acquire(this.input.key, this.options.signal, this)
     if (!(turn instanceof Turn)) this.#asyncContext ??= presentContext()
     return turn
   }
@@ -187,12 +193,13 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
    * Makes an attempt as the leader. If a command with the same id is already stored, this returns its outcome instead.
    */
   async #lead(turn: Turn): Promise<CommandAttempt<S> | CommandOutcome<S>> {
-    const { session, decisionLocks } = this.context
+    const { access, session } = this.context
     const { idempotencyKey } = this.options
     if (!this.#isPrepared) await this.#prepare()
     // A loop of commands that append nothing would otherwise never let the event loop run.
-    if (!session.isRemote && commandBudget.isSpentSampled()) await commandBudget.nextTurn()
-    const ticketLimit = decisionLocks.tickets
+    if (access.mode !== 'connected' && commandBudget.isSpentSampled())
+      await commandBudget.nextTurn()
+    const ticketLimit = decisionLocks(this.context).tickets
     const known = this.mustCatchUp && (await this.#catchUp())
     if (known) return known
     const basis =
@@ -210,21 +217,22 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
 
   async #prepare(): Promise<void> {
     this.#isPrepared = true
-    refuseNested(this.#within, this.context.decisionLocks, this.input.key)
+    refuseNested(this.#within, decisionLocks(this.context), this.input.key)
     await unlessAborted(this.#earlier, this.options.signal)
     if (this.#needsLock) await this.#lock?.take()
   }
 
   /** Returns a basis that needs no waiting, unless the command has to queue behind those of other processes. */
   #basisNow(turn: Turn): Basis<S> | undefined {
-    const { session, contention, decisionLocks } = this.context
-    if (this.#lock?.isRequested === false && contention.has(this.input.key)) return undefined
+    const { access } = this.context
+    if (this.#lock?.isRequested === false && contention(this.context).has(this.input.key))
+      return undefined
     const isFirstTry = this.#maySpeculate && !this.mustCatchUp && !this.#hasDecided
-    if (session.isRemote) return isFirstTry ? guessedBasis(this) : undefined
+    if (access.mode === 'connected') return isFirstTry ? guessedBasis(this) : undefined
     // A stamp from just after this command's call is recent enough only if the command has not waited, and no other is
     // queued. Otherwise the stamp must be taken after all calls so far.
     const isAlone = isFirstTry && this.#asyncContext === undefined && turn.next === undefined
-    return basisNow(this, isAlone ? this.ticket : decisionLocks.tickets)
+    return basisNow(this, isAlone ? this.ticket : decisionLocks(this.context).tickets)
   }
 
   follow(basis: Basis<S>, previous: DecisionAppend<S>, turn: Turn): CommandAttempt<S> {
@@ -238,14 +246,16 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
   }
 
   callDecide({ state, offset, isGuess }: Basis<S>, isFollower: boolean): unknown {
-    const { decisionLocks } = this.context
     const { key } = this.input
     const isRetry = this.#isRetry
     const decide = () => inOwnAsyncContext(this.#decide, state, offset)
     this.#hasDecided = true
     this.#isRetry ||= !isGuess && !isFollower
     if (!isRetry) return decide()
-    return decideAs({ decisionLocks, key, within: this.#within, isDone: false }, decide)
+    return decideAs(
+      { decisionLocks: decisionLocks(this.context), key, within: this.#within, isDone: false },
+      decide,
+    )
   }
 
   /** Loads the state. If `lock` is given and the input is contended, the load first queues for that lock. */
@@ -314,7 +324,7 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
       loaded.offset === basis.offset &&
       isSameStamp(basis.stamp, loaded.stamp) &&
       (loaded.isChecked || (await this.#earlierReceipt()) === undefined)
-    if (basis.isGuess && stands) this.context.recentStates.noteUse(true)
+    if (basis.isGuess && stands) recentStates(this.context).noteUse(true)
     return stands
   }
 
@@ -326,7 +336,7 @@ export class Command<S> implements QueuedCommand<S>, Decider<S> {
       if (DECISION_ERRORS.includes(error.code) && !(await this.#stands(attempt))) return
       throw error
     }
-    if (basis.isGuess) this.context.recentStates.noteUse(false)
+    if (basis.isGuess) recentStates(this.context).noteUse(false)
     if (basis.isGuess || previous) return
     this.#speculations = 0
     if (++this.#conflicts < this.options.attempts) return

@@ -4,6 +4,7 @@
 // queue for the lock too, so that they cannot starve it. This affects only fairness, not correctness, because the
 // engine validates every append.
 import { hash } from 'node:crypto'
+import { perStore } from '../../core/context.js'
 
 /**
  * Returns the mark that identifies a key across processes and nodes. It is a hash, because a key contains an entity
@@ -75,3 +76,5 @@ export class OwnContention extends Contention {
     return this.#whole.has(this.#ownKey(key))
   }
 }
+
+export const contention = perStore(() => new Contention())

@@ -1,5 +1,6 @@
 // The append of one decision. Its condition and its guard make it fail unless the decision's basis was right.
 
+import { isClient } from '../../core/access.js'
 import { markAsOfFold } from '../../core/append/conditions.js'
 import { type Guard, UNSET } from '../../core/append/guard.js'
 import type { PendingAppend } from '../../core/append/pending-appends.js'
@@ -56,10 +57,9 @@ export class DecisionAppend<S> implements CommandAppend {
     this.basis = basis
     this.signal = signal
     this.guard = guardOf(request, basis, token, previous?.guard?.token ?? UNSET)
-    this.readBack = context.connection && {
-      filters: input.filters && packedFilters(input.filters),
-      events: undefined,
-    }
+    this.readBack = isClient(context.access)
+      ? { filters: input.filters && packedFilters(input.filters), events: undefined }
+      : undefined
     const condition = input.condition(basis.offset)
     if (condition.unless) markAsOfFold(condition.unless)
     const options = append ? { ...append, ...condition } : condition
@@ -115,12 +115,12 @@ function guardOf<S>(
   token: number,
   follows: number,
 ): Guard | undefined {
-  if (context.isLimited && !isGuess && token === UNSET && follows === UNSET) return undefined
+  if (context.access.isLimited && !isGuess && token === UNSET && follows === UNSET) return undefined
   // Only expiries from before the call matter. A state that was read from an up-to-date store already reflects those.
   const mayBeStale = isGuess || !hasCaughtUp
   return {
-    deletionEpoch: context.isLimited ? UNSET : stamp.deletionEpoch,
-    expiries: mayBeStale && !context.isLimited ? stamp.expiries : UNSET,
+    deletionEpoch: context.access.isLimited ? UNSET : stamp.deletionEpoch,
+    expiries: mayBeStale && !context.access.isLimited ? stamp.expiries : UNSET,
     token,
     follows,
     correction: isGuess ? stamp.correction : UNSET,

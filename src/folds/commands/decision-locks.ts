@@ -3,6 +3,7 @@
 // and the turn ends when all of its callers have left.
 
 import TinyQueue from 'tinyqueue'
+import { perStore } from '../../core/context.js'
 import { offAbort, onAbort } from '../../core/loop/abort.js'
 import { now } from '../../core/loop/platform.js'
 import { systemTime, type Timer } from '../../core/loop/time.js'
@@ -134,3 +135,6 @@ export class DecisionLocks {
     return this.#turns.get(key)?.wait(request, signal) ?? new Turn(this.#turns, key)
   }
 }
+
+/** Serialises the `execute()` calls of one `Store`. */
+export const decisionLocks = perStore(() => new DecisionLocks())

@@ -1,7 +1,8 @@
 // The entry point of `execute()`. It validates the arguments, runs a `Command`, and waits for the bucket if the
 // durability requires that.
 
-import { requireTransactions } from '../../cluster/transactions.js'
+import { bucketDurability } from '../../bucket/store/durability.js'
+import { requireTransactions } from '../../core/append/transaction-option.js'
 import { writeUuid } from '../../core/codec/uuid.js'
 import type { StoreContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
@@ -42,7 +43,7 @@ export function execute(
       requireTransactions(transactions, given.append.transaction)
     const command = new Command(context, checked, input, decide, given)
     const noted = given.partial ? undefined : input.noteNeed(checked.name, true)
-    const isToBucket = context.durability.appliesToAppend(given.append)
+    const isToBucket = bucketDurability(context).appliesToAppend(given.append)
     const executed = isToBucket ? runToBucket(command) : command.run()
     // The command does not wait for the record, so that commands keep the order of their calls.
     return noted === undefined ? executed : executed.finally(() => noted)
@@ -53,17 +54,16 @@ export function execute(
 
 /** Waits for the bucket outside the command's turn, so that the commands on one entity share uploads. */
 function runToBucket(command: Command<unknown>): Promise<unknown> {
-  const { durability } = command.context
   const { signal } = command.options
   return withDelayedAbort(signal, async (delayed) => {
     let confirmed: Promise<unknown> | undefined
-    durability.refuseIfUnavailable()
+    bucketDurability(command.context).refuseIfUnavailable()
     command.onStored = (receipt) => {
-      confirmed = durability.after(() => receipt, delayed)
+      confirmed = bucketDurability(command.context).after(() => receipt, delayed)
       confirmed.catch(() => {})
     }
     const executed = await command.run()
-    await (confirmed ?? durability.after(() => executed.receipt, signal))
+    await (confirmed ?? bucketDurability(command.context).after(() => executed.receipt, signal))
     return executed
   })
 }

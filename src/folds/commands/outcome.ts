@@ -8,6 +8,7 @@ import type { Receipt, RecordedEvent } from '../../types/index.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
+import { recentStates } from '../recent-states.js'
 import { newestNeeded } from '../snapshots/expired.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import type { Advance } from './advance.js'
@@ -49,7 +50,7 @@ function outcomeAfter<S>(
   const { context, fold, input } = request
   const { own, original, isGuess } = append.basis
   if (receipt.duplicate) return loadForDuplicate(request, receipt)
-  if (isGuess) context.recentStates.noteUse(true)
+  if (isGuess) recentStates(context).noteUse(true)
   if (advance !== undefined) {
     const isSame = append.isStoredAsApplied(receipt)
     return typeof isSame === 'boolean'

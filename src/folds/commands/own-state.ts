@@ -8,6 +8,7 @@ import type { Receipt } from '../../types/index.js'
 import { type Clone, cloneState, cloneToFold, cloneTree } from '../cloning.js'
 import { isDue, saveIfDue } from '../keeping.js'
 import type { RecentState } from '../recent-states.js'
+import { recentStates } from '../recent-states.js'
 import { retainedBy } from '../retained.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import type { CommandRequest } from './request.js'
@@ -74,7 +75,7 @@ export class OwnState<S> {
     entry.events += events
     entry.unsaved += events
     entry.isTree = clone?.isTree === true
-    if (clone === undefined) this.#request.context.recentStates.delete(entry.key)
+    if (clone === undefined) recentStates(this.#request.context).delete(entry.key)
     return clone
   }
 
@@ -117,8 +118,8 @@ export class OwnState<S> {
     const { context } = this.#request
     const { entry } = this
     if (!this.#isAdmitted) return
-    if (!this.isUncacheable && !context.isLimited)
-      context.recentStates.set(entry, retainedBy(entry.state, clone, entry.sizes))
-    else context.recentStates.delete(entry.key)
+    if (!this.isUncacheable && !context.access.isLimited)
+      recentStates(context).set(entry, retainedBy(entry.state, clone, entry.sizes))
+    else recentStates(context).delete(entry.key)
   }
 }

@@ -1,18 +1,14 @@
 // Extends the lock of `execute()` to all processes and nodes of a store. The writer keeps the lock, and a command
 // requests it only under contention.
 
-import { JOIN_LOCK, LOCK, type LockCall } from '../../core/calls/calls.js'
+import type { NodeLocks } from '../../cluster/interface/node.js'
 import type { Writer } from '../../core/calls/writer.js'
+import { perStore } from '../../core/context.js'
 import { aborted, unlessAborted } from '../../core/loop/abort.js'
-import { type Contention, markOf } from './contention.js'
+import type { LockCall } from './calls.js'
+import { JOIN_LOCK, LOCK } from './calls.js'
+import { type Contention, contention, markOf } from './contention.js'
 import { DecisionLocks, type Turn } from './decision-locks.js'
-
-/** The locks among the nodes of a cluster. */
-export interface NodeLocks {
-  isContended(key: string): boolean
-  /** Acquires the lock for this node, and returns the function that releases it. */
-  take(key: string, signal: AbortSignal | undefined): Promise<() => void>
-}
 
 /** The writer's side of the lock. */
 export class SharedLocks {
@@ -147,3 +143,5 @@ export class SharedLock {
     return Promise.resolve(unlessAborted(granted, this.#signal))
   }
 }
+
+export const sharedLocks = perStore((context) => new SharedLocks(contention(context)))

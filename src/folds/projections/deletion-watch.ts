@@ -3,24 +3,25 @@
 import type { StoreContext } from '../../core/context.js'
 import { Task } from '../../core/loop/task.js'
 import { readHead } from '../../core/read/single-events.js'
+import { ownProjections } from './own.js'
 
 const CHECK_MS = 1000
 
 const watched = new WeakSet<StoreContext>()
 
 /** Starts a rebuild of each of the store's projections that the known deletions have outdated. */
-export function refreshProjections({ ownProjections }: StoreContext): void {
-  for (const projection of ownProjections) projection.refreshSoon()
+export function refreshProjections(context: StoreContext): void {
+  for (const projection of ownProjections(context)) projection.refreshSoon()
 }
 
 /** Checks for deletions regularly, for as long as the store has projections. */
 export function watchDeletions(context: StoreContext): void {
   if (watched.has(context)) return
   watched.add(context)
-  const { session, ownProjections } = context
+  const { session } = context
   const task = new Task({ backoff: [CHECK_MS, CHECK_MS] })
   void task.run(async () => {
-    if (ownProjections.size === 0 || session.closed) {
+    if (ownProjections(context).size === 0 || session.closed) {
       watched.delete(context)
       task.stop()
       return Infinity

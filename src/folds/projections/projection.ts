@@ -44,6 +44,7 @@ import { type MatchInput, matchInputOf, type StateAtOffset } from '../input.js'
 import { CatchUpProgress, type OnProgress } from './progress.js'
 import { ProjectionState, titleOf } from './state.js'
 import { StateViews } from './state-views.js'
+import { stoppedProjections } from './stopped-projections.js'
 
 const RETRY_MS = 500
 
@@ -140,7 +141,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       refresh: () => this.#refresh(),
     }
     this.#saved = new ProjectionState(context, fold, input, progressing, this.#partial)
-    context.stoppedProjections.noteStarted(() => this.#id)
+    stoppedProjections(context).noteStarted(() => this.#id)
     this.#stopped = this.#run(options)
     // The error is reported in other ways too, so it must not count as an unhandled rejection.
     this.#stopped.catch(() => {})
@@ -228,7 +229,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     this.#closing.abort(projectionClosed())
     this.#follower?.close()
     await this.#stopped.catch(() => {})
-    this.#context.stoppedProjections.noteClosed(this)
+    stoppedProjections(this.#context).noteClosed(this)
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -280,7 +281,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const brief = `${titleOf(this.#fold)} has stopped in the ${thisProcess()}, and gets no new events. Reading its state throws the error that stopped it: fix the cause, close it, and call project() again.`
     const message = `${brief} Its error: ${(this.#input.hasPlaintext ? withheld : messageOf)(end.error())}`
     const problem = { code: 'PROJECTION_STOPPED', message, brief, ...(name && { name }) } as const
-    this.#context.stoppedProjections.add(this, this.#id, problem, logsAfterMs)
+    stoppedProjections(this.#context).add(this, this.#id, problem, logsAfterMs)
   }
 
   /** Identifies the projection across restarts within this process. */
@@ -300,8 +301,10 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       const saved = await this.#saved.begun
       if (saved !== undefined) this.#adopt(saved)
       this.#followFrom(this.#position, signal)
-      stopWatchingLog = this.#context.onDiverged?.((error) => this.#afterRestore(error, signal))
-      stopWatchingView = this.#context.onViewChanged?.(() => this.#startRebuild())
+      stopWatchingLog = this.#context.access.onDiverged?.((error) =>
+        this.#afterRestore(error, signal),
+      )
+      stopWatchingView = this.#context.access.onViewChanged?.(() => this.#startRebuild())
       if (hasErased(this.#content.keys)) this.#startRebuild()
       const progress = onProgress && new CatchUpProgress(await readHead(session), onProgress)
       for (;;) {
@@ -429,7 +432,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     const [first] = wanted
     const events = first === undefined || isNew(first) ? wanted : wanted.filter(isNew)
     const upTo = Math.max(batch.upTo, this.#position)
-    if (this.#context.session.isRemote) {
+    if (this.#context.access.mode === 'connected') {
       const ofBatch = batch.upTo === upTo ? batch.checkpoint : undefined
       this.#dependsOn = events.at(-1)?.checkpoint ?? this.#dependsOn ?? ofBatch
     }

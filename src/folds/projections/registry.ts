@@ -4,6 +4,8 @@
 // name. Events that a projection still lacks are spared until a later run. A record for each named projection
 // (state-records.ts) lets this work across restarts, and shows when a projection can no longer be complete.
 
+import type { WriterContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import {
   invalidArgument,
   projectionHistoryHidden,
@@ -471,3 +473,8 @@ export class ProjectionRegistry {
     return isVisible ? undefined : projectionHistoryHidden(known.name, event.entity, event.version)
   }
 }
+
+export const projectionRegistry = perStore(
+  ({ session, state, info, time }: WriterContext) =>
+    new ProjectionRegistry(session, state, info, time),
+)

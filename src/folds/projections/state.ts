@@ -1,7 +1,7 @@
 // The saved side of a projection. It loads the state that the projection starts from, saves the state periodically, and
 // answers the writer, which asks projections to catch up and save before a retention rule expires their events.
 
-import type { OwnProjection, StoreContext } from '../../core/context.js'
+import type { StoreContext } from '../../core/context.js'
 import { messageOf } from '../../core/errors/describe.js'
 import { isLogReplaced } from '../../core/errors/error-data.js'
 import { fromNative, hasCode } from '../../core/errors/errors.js'
@@ -29,12 +29,15 @@ import { assertSavable } from '../invariants.js'
 import { copyToSave, DEFAULT_SNAPSHOT_EVERY, isDue, unsavedProblem } from '../keeping.js'
 import { loadState } from '../load.js'
 import { ADD_REVISION } from '../provisional-snapshots.js'
+import { recentStates } from '../recent-states.js'
 import { findSnapshots, newer } from '../snapshots/finding.js'
 import { isOutdated } from '../snapshots/outdated.js'
 import { type CopiedState, encryptedKeyOf, type StateKey } from '../snapshots/saved-states.js'
 import { explainUnreadable, unreadableRecord } from '../snapshots/unreadable.js'
 import { DAY_MS } from '../state-records.js'
 import { watchDeletions } from './deletion-watch.js'
+import type { OwnProjection } from './own.js'
+import { ownProjections } from './own.js'
 import { DONE, failed, type RequestOutcome, TRY_LATER } from './request-outcome.js'
 
 export const titleOf = ({ name }: Pick<Fold<unknown>, 'name'>): string =>
@@ -117,15 +120,15 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     this.#deletionEpoch = context.session.native.deletionEpoch
     this.key = fold.name === undefined ? undefined : input.stateKey(fold.name)
     this.fold = fold.name ?? ''
-    this.#maySave = context.maySaveState
-    context.ownProjections.add(this)
+    this.#maySave = context.access.maySaveState
+    ownProjections(context).add(this)
     watchDeletions(context)
     this.#register()
     this.#end = (error) => {
       // The writer lists the reason as a problem, so it must not be a message that could quote decrypted data.
       const reason = () => (input.hasPlaintext ? withheld(error) : messageOf(error))
       this.#running.abort(error === undefined ? undefined : reason())
-      context.ownProjections.delete(this)
+      ownProjections(context).delete(this)
       this.#heartbeat?.stop()
     }
     this.begun = this.#begin(partial)
@@ -294,7 +297,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
       if (savedSince === undefined) continue
       seen = savedSince
       this.#mustRepeatStart = true
-      this.#context.recentStates.delete(key)
+      recentStates(this.#context).delete(key)
     } while (this.#mustRepeatStart)
     if (key !== undefined && this.#maySave) this.#startHeartbeat(key)
     this.#hasBegun = true
@@ -318,8 +321,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
    * of a saved state that may be newer, if there is one.
    */
   async #registerStart(start: ProjectionStart): Promise<number | undefined> {
-    const { writer } = this.#context
-    if (this.#maySave || !writer.isOverRpc) return writer.call(BEGIN_PROJECTION, start)
+    const { access, writer } = this.#context
+    if (this.#maySave || access.mode === 'embedded') return writer.call(BEGIN_PROJECTION, start)
     await writer
       .call(REFUSE_LOST_STATE, { key: start.key, hasState: start.position >= 0 })
       .catch((error: unknown) => {
@@ -414,7 +417,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     }
     return async () => {
       const isValid = await this.#context.writer.call(SAVE_PROJECTION, { key, copy })
-      this.#context.recentStates.delete(key)
+      recentStates(this.#context).delete(key)
       return isValid
     }
   }

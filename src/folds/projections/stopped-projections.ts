@@ -1,6 +1,7 @@
 // Lists the in-memory projections of an open store that have failed. An entry ends when its projection is closed or
 // started again.
 
+import { perStore } from '../../core/context.js'
 import type { Conditions, Finding } from '../../core/health/conditions.js'
 
 export class StoppedProjections {
@@ -29,3 +30,7 @@ export class StoppedProjections {
     for (const [projection, id] of this.#ids) if (id === started) this.noteClosed(projection)
   }
 }
+
+export const stoppedProjections = perStore(
+  ({ session }) => new StoppedProjections(session.health.conditions),
+)

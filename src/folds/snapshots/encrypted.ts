@@ -2,7 +2,7 @@
 // subjects makes it unreadable, so the state must also be derivable from the fold's plain snapshot and the visible
 // events.
 
-import type { StoreContext } from '../../core/context.js'
+import type { SnapshotSource } from './expired.js'
 import { newestNeeded } from './expired.js'
 import { isOutdated } from './outdated.js'
 import {
@@ -14,8 +14,6 @@ import {
   type SavedHead,
   type StateKey,
 } from './saved-states.js'
-
-export type SnapshotSource = Pick<StoreContext, 'session' | 'state' | 'isLimited'>
 
 export const isEncryptedSnapshot = (name: string): boolean =>
   entityOfState(name) !== undefined && isEncryptedKey(name as StateKey)

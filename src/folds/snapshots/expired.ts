@@ -11,6 +11,10 @@ import type { Window } from '../../core/read/window.js'
 import type { StateLog } from '../../core/state/state-log.js'
 import { ruleRecords, type StateDependencies } from './rule-records.js'
 
+/** The writer's own classes have no `access`, because nothing limits them. */
+export type SnapshotSource = Pick<StoreContext, 'session' | 'state'> &
+  Partial<Pick<StoreContext, 'access'>>
+
 /**
  * Returns an entity's newest expired version that is above `after` and at or before the position `asOf`, or -1 if there
  * is none. Events that were deleted do not count.
@@ -53,7 +57,7 @@ export async function skipExpired(
  * are.
  */
 export async function newestNeeded(
-  context: Pick<StoreContext, 'session' | 'state' | 'isLimited'>,
+  context: SnapshotSource,
   entity: string,
   state: StateDependencies,
   after = -1,
@@ -67,7 +71,7 @@ export async function newestNeeded(
   }
   const version = await find([])
   // A limited token cannot read the rules, so every rule is assumed to affect the state.
-  if (version < 0 || context.isLimited) return version
+  if (version < 0 || context.access?.isLimited) return version
   const unrelated = await ruleRecords(session, context.state).unrelatedTo(state)
   return unrelated.length === 0 ? version : find(unrelated)
 }

@@ -10,6 +10,7 @@ import { DEFAULT_REVISION } from '../fingerprint.js'
 import { findStates, type SnapshotLookup, type ValidSnapshot } from '../history.js'
 import type { Bounds, FoldInput, StateAtOffset } from '../input.js'
 import type { EventSizes, RecentState } from '../recent-states.js'
+import { recentStates } from '../recent-states.js'
 import { listWhile } from '../state-problems.js'
 import { isOwn, verdictOn } from '../trust.js'
 import { readCorrection } from './corrections.js'
@@ -63,7 +64,7 @@ function candidateOf(
   key: StateKey,
   isEncrypted: boolean,
 ): SnapshotCandidate {
-  const cached = context.recentStates.get(key)
+  const cached = recentStates(context).get(key)
   // A cached state is not used after an expiry. It could conceal that no saved state includes the expired events,
   // although other processes, and this one after a restart, could then not load the state.
   const isUseful =
@@ -224,7 +225,8 @@ async function lastCorrection<S, E extends EventType>(
   search: Search<S, E>,
 ): Promise<StateWithKeys | undefined> {
   const { context, input, candidate } = search
-  if (input.entity === undefined || candidate.isEncrypted || context.isLimited) return undefined
+  if (input.entity === undefined || candidate.isEncrypted || context.access.isLimited)
+    return undefined
   for await (const page of listSavedStates(context.state, candidate.wanted.key)) {
     for (const { name } of page) {
       const saved = isKeyOfNewest(name) ? undefined : await trustedState(search, name as StateKey)
@@ -281,6 +283,6 @@ export async function savedSnapshot<S, E extends EventType>(
   bounds: Bounds,
 ): Promise<FoldSnapshot<S> | undefined> {
   for (const { wanted } of candidatesOf(context, fold, input))
-    context.recentStates.delete(wanted.key)
+    recentStates(context).delete(wanted.key)
   return newer(await findSnapshots(context, fold, input, bounds))
 }

@@ -3,6 +3,7 @@
 import type { Effect, FencingToken, NewValue } from '../../core/calls/writer.js'
 import type { WriterContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
+import { valueLocks } from '../../core/state/locks.js'
 import { correctionFor } from './corrections.js'
 import { isKept, keepsStored } from './replacing.js'
 import { decodeHead, isKeyOfNewest } from './saved-states.js'
@@ -16,7 +17,7 @@ export async function setValues(
   if (!values.every(({ kind }) => kind === 'meta' || kind === 'snapshot')) {
     throw invalidArgument('kind', 'is reserved for values that only the writer sets')
   }
-  await context.snapshotLocks.runAll(
+  await valueLocks(context).runAll(
     values.filter(isNewestSnapshot).map(({ name }) => name),
     async () => {
       const { kept, fencingTokens } = await withoutOlderSnapshots(context, values)

@@ -23,14 +23,18 @@ import { Listing } from '../../core/read/listing.js'
 import { streamReading } from '../../core/read/plain-readings.js'
 import type { Session } from '../../core/read/session.js'
 import { readHead } from '../../core/read/single-events.js'
-import { DELETE_SNAPSHOTS, type SnapshotSelection } from '../../core/state/calls.js'
 import type { KeepExisting, StateEntry, StateLog } from '../../core/state/state-log.js'
 import { entityName } from '../../core/validate/entity-name.js'
 import { integer, readFields, refuseUnknownKeys } from '../../core/validate/options.js'
 import { snapshotName } from '../../core/validate/text.js'
 import type { NewSnapshot, Snapshot, Snapshots } from '../../types/index.js'
+import type { SnapshotSelection } from '../calls.js'
+import { DELETE_SNAPSHOTS } from '../calls.js'
+import { whileNothingExpires } from '../expiry-step.js'
+import { recentStates } from '../recent-states.js'
 import { correctionFor } from './corrections.js'
-import { isEncryptedSnapshot, newestHeldAlone, type SnapshotSource } from './encrypted.js'
+import { isEncryptedSnapshot, newestHeldAlone } from './encrypted.js'
+import type { SnapshotSource } from './expired.js'
 import { expiryToken, newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 import { removalRecord } from './removals.js'
@@ -54,14 +58,10 @@ import {
 import { leastSerialisedBytes } from './size.js'
 import { mayHoldExpired } from './unreadable.js'
 
-interface SnapshotContext extends WriterContext {
-  readonly retention: { whilePaused<T>(change: () => Promise<T>): Promise<T> }
-}
-
 const MAX = Number.MAX_SAFE_INTEGER
 
 export function snapshotsOf(context: StoreContext): Snapshots {
-  const { session, state: log, recentStates, order, time } = context
+  const { session, state: log, order, time } = context
   /** Settles when all earlier saves have looked up their positions, so that snapshots are stored in call order. */
   let lookups: Promise<unknown> = Promise.resolve()
 
@@ -79,10 +79,10 @@ export function snapshotsOf(context: StoreContext): Snapshots {
         lookups = Promise.allSettled([lookups, finding]).then(() => {})
         await lookups
         const position = await finding
-        if (saved.name !== '') recentStates.clear()
+        if (saved.name !== '') recentStates(context).clear()
         const key = keyOfEntity(of, saved.name)
         // A writer in another process records the correction itself.
-        const correction = context.writer.isOverRpc ? [] : correctionFor([key])
+        const correction = context.access.mode !== 'embedded' ? [] : correctionFor([key])
         const refuse = refusingIneffective(context, key, saved, hasRevision)
         const unless: KeepExisting = async (present, read) =>
           (await refuse(present, read)) || keepsStored(context, key, saved)(present, read)
@@ -136,10 +136,10 @@ export function snapshotsOf(context: StoreContext): Snapshots {
     async delete(entity, options) {
       const of = entityName(entity, 'snapshots')
       const { version, name } = selectionOf(options, 'version')
-      recentStates.clear()
+      recentStates(context).clear()
       return order
         .run(() => context.writer.call(DELETE_SNAPSHOTS, { entity: of, version, name }))
-        .finally(() => recentStates.clear())
+        .finally(() => recentStates(context).clear())
     },
   }
 }
@@ -201,11 +201,11 @@ async function* entries(
 
 /** Deletes snapshots, and returns how many. It runs in the writer, because retention rules depend on snapshots. */
 export function deleteSnapshots(
-  context: SnapshotContext,
+  context: WriterContext,
   which: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
-  return context.retention.whilePaused(() => deleteUnlessNeeded(context, which, effect))
+  return whileNothingExpires(context)(() => deleteUnlessNeeded(context, which, effect))
 }
 
 /**
@@ -213,11 +213,11 @@ export function deleteSnapshots(
  * events meanwhile.
  */
 async function deleteUnlessNeeded(
-  context: SnapshotContext,
+  context: WriterContext,
   { entity: of, version, name }: SnapshotSelection,
   effect: Effect,
 ): Promise<number> {
-  const { session, state: log, recentStates } = context
+  const { session, state: log } = context
   const deleted = new Set<string>()
   const keys: string[] = []
   /** The keys of the states that folds have saved. One that is lost or unreadable may be the program's. */
@@ -254,7 +254,7 @@ async function deleteUnlessNeeded(
       keys.push(key)
     }
   }
-  recentStates.clear()
+  recentStates(context).clear()
   const removals = keys.map(
     (name) => ({ kind: 'snapshot', name, value: undefined, dependsOn: -1 }) as const,
   )

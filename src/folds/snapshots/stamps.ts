@@ -3,13 +3,16 @@
 // events can have changed the state. Otherwise outdated.ts has to decide.
 import type { StoreContext } from '../../core/context.js'
 import { readHead } from '../../core/read/single-events.js'
+import { decisionLocks } from '../commands/decision-locks.js'
 import type { Stamp } from '../recent-states.js'
+import { recentStates } from '../recent-states.js'
 import { correctionNow, readCorrection } from './corrections.js'
 
 /** Returns the stamp as of the last read, or of the server's last response. */
-export function knownStamp({ session, recentStates }: StoreContext, correction: number): Stamp {
+export function knownStamp(context: StoreContext, correction: number): Stamp {
+  const { session } = context
   const { deletionEpoch, expiries } = session.native
-  return { deletionEpoch, expiries, correction, era: recentStates.era }
+  return { deletionEpoch, expiries, correction, era: recentStates(context).era }
 }
 
 /**
@@ -27,10 +30,10 @@ export function stampNow(context: StoreContext, isCorrectable: boolean): Stamp |
  * qualifies, so the commands of one tick ask the engine only once.
  */
 export function stampSince(context: StoreContext, ticket: number): Stamp | undefined {
-  const { recentStates, decisionLocks } = context
-  if (recentStates.lastStamp === undefined || ticket >= recentStates.lastStamp.tickets)
-    recentStates.lastStamp = { stamp: stampNow(context, true), tickets: decisionLocks.tickets }
-  return recentStates.lastStamp.stamp
+  const recent = recentStates(context)
+  if (recent.lastStamp === undefined || ticket >= recent.lastStamp.tickets)
+    recent.lastStamp = { stamp: stampNow(context, true), tickets: decisionLocks(context).tickets }
+  return recent.lastStamp.stamp
 }
 
 /**
@@ -38,9 +41,9 @@ export function stampSince(context: StoreContext, ticket: number): Stamp | undef
  * received one since the load was called.
  */
 export async function readStamp(context: StoreContext, isCorrectable: boolean): Promise<Stamp> {
-  const { session, state, isLimited } = context
-  if (!session.isRemote) await readHead(session)
-  return knownStamp(context, isCorrectable && !isLimited ? await readCorrection(state) : 0)
+  const { session, state, access } = context
+  if (access.mode !== 'connected') await readHead(session)
+  return knownStamp(context, isCorrectable && !access.isLimited ? await readCorrection(state) : 0)
 }
 
 export const isSameStamp = (one: Stamp, other: Stamp | undefined): boolean =>

@@ -5,7 +5,8 @@
 import { stateUnreadable, type TetralogError } from '../../core/errors/errors.js'
 import { EVERYTHING } from '../../core/read/filter.js'
 import type { UnreadableState } from '../../types/index.js'
-import { newestHeldAlone, type SnapshotSource } from './encrypted.js'
+import { newestHeldAlone } from './encrypted.js'
+import type { SnapshotSource } from './expired.js'
 import { newestExpired } from './expired.js'
 import { isOutdated } from './outdated.js'
 import {
@@ -54,8 +55,8 @@ export async function unreadableRecord(
   context: SnapshotSource,
   key: StateKey,
 ): Promise<UnreadableState | undefined> {
-  const { session, state, isLimited } = context
-  if (!session.native.hasExpired || isLimited) return undefined
+  const { session, state, access } = context
+  if (!session.native.hasExpired || access?.isLimited) return undefined
   const value = await state.get('snapshot', key).catch(() => undefined)
   if (value === undefined || !(await mayHoldExpired(context, key, value))) return undefined
   if (decodeHead(value) !== undefined) {

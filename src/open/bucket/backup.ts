@@ -20,11 +20,14 @@ import type {
   PurgingCompaction,
   UploadStats,
 } from '../../bucket/store/interface.js'
+import { bucketBackup } from '../../bucket/store/interface.js'
 import { type BucketSettings, settingsIn } from '../../bucket/store/options.js'
 import type { UploadSettings } from '../../bucket/store/service.js'
 import { type BucketWorker, startBucketThread } from '../../bucket/store/worker.js'
 import type { Purge } from '../../bucket/tenure.js'
+import { ownCluster } from '../../cluster/cluster.js'
 import { closeStore } from '../../core/close.js'
+import type { WriterContext } from '../../core/context.js'
 import { type ErrorData, toData } from '../../core/errors/error-data.js'
 import { bucketReason, isBucketConflict } from '../../core/errors/errors.js'
 import { logLeftBehind } from '../../core/health/conditions.js'
@@ -34,23 +37,27 @@ import { Mutex } from '../../core/loop/mutex.js'
 import { dateNow, stringifyJson } from '../../core/loop/platform.js'
 import { Task } from '../../core/loop/task.js'
 import { within } from '../../core/loop/time.js'
+import { retentionRules } from '../../deletion/retention/retention.js'
 import type { BucketReason } from '../../types/index.js'
-import type { EmbeddedContext } from '../context.js'
 import { removeLeftoverStage } from '../staging.js'
 import { claimOf } from './claim.js'
 
 /** Starts the backup of a writable store, and then its retention rules. Closes the store if either fails. */
 export async function beginBackup(
-  context: EmbeddedContext,
+  context: WriterContext,
   settings: BucketSettings | undefined,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const directory = context.directory as string
   try {
     await removeLeftoverStage(directory)
-    if (settings !== undefined) context.bucket = await ThreadBackup.start(context, settings, signal)
+    if (settings !== undefined) {
+      bucketBackup.set(context, await ThreadBackup.start(context, settings, signal))
+      // A node's own values may be outdated, so it cannot tell that a write changes nothing.
+      context.state.skipsUnchanged = !context.info.isNode
+    }
     // Retention starts last, so that it changes nothing in a directory that is about to be refused or updated.
-    context.retention.begin()
+    retentionRules(context).begin()
   } catch (error) {
     await closeStore(context).catch(() => {})
     throw error
@@ -78,7 +85,7 @@ function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
 class ThreadBackup implements BucketBackup {
   formerUrl: string | undefined
   keepsVersions = false
-  readonly #context: EmbeddedContext
+  readonly #context: WriterContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
   readonly #supervisor = new Task({
@@ -95,7 +102,7 @@ class ThreadBackup implements BucketBackup {
   #closingMs = FOREVER_MS
 
   static async start(
-    context: EmbeddedContext,
+    context: WriterContext,
     { location, vaultChannel, intervalMs, movedFrom, ...given }: BucketSettings,
     signal: AbortSignal | undefined,
   ): Promise<ThreadBackup> {
@@ -149,7 +156,7 @@ class ThreadBackup implements BucketBackup {
   }
 
   private constructor(
-    context: EmbeddedContext,
+    context: WriterContext,
     location: BucketSettings['location'],
     settings: UploadSettings,
     record: BucketRecord,
@@ -181,8 +188,8 @@ class ThreadBackup implements BucketBackup {
       this.#location,
       {
         report: (status) => this.#report(status),
-        savedIndex: () => this.#context.cluster?.savedIndex,
-        noteBackup: async (index) => this.#context.cluster?.noteBackup(index),
+        savedIndex: () => ownCluster(this.#context)?.savedIndex,
+        noteBackup: async (index) => ownCluster(this.#context)?.noteBackup(index),
       },
       { isUploader: true, conditions: this.#context.session.health.conditions },
     )

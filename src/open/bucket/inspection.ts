@@ -5,6 +5,7 @@ import type { BucketLocation } from '../../bucket/location.js'
 import { coldSegmentsIn, readBucketRecord } from '../../bucket/record.js'
 import type { StoreContext } from '../../core/context.js'
 import { bucketError, fromSystem } from '../../core/errors/errors.js'
+import { protection } from '../../integrity/options.js'
 import type { RestorePoint } from '../../types/index.js'
 import { claimOf } from './claim.js'
 import { publicPoint, type RestoreControls, withThread } from './restore.js'
@@ -14,11 +15,13 @@ import { publicPoint, type RestoreControls, withThread } from './restore.js'
  * The store's own cold segments are skipped, because the caller has read them while verifying the store.
  */
 export async function tryRestore(
-  { path, info, integrity }: StoreContext,
+  context: StoreContext,
   location: BucketLocation,
   scratch: string,
   controls: RestoreControls,
 ): Promise<RestorePoint> {
+  const { path, info } = context
+  const integrity = protection(context)
   const folder = await mkdtemp(join(scratch, 'tetralog-verify-')).catch((error: unknown) =>
     Promise.reject(fromSystem(scratch, error)),
   )

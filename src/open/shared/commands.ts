@@ -1,5 +1,6 @@
 // Lets CLI commands change a store while a program has it open without `shared`.
 
+import type { WriterContext } from '../../core/context.js'
 import {
   clearTimeout,
   finalizationRegistry,
@@ -12,7 +13,7 @@ import {
   listenLocally,
   type RpcListener,
 } from '../../remote/shared/listener.js'
-import type { EmbeddedContext } from '../context.js'
+import { WRITER_CALLS } from '../parts.js'
 
 /** The listener starts this long after opening, so that it slows down neither the opening nor a short-lived program. */
 const DELAY_MS = 200
@@ -22,18 +23,22 @@ const collected = finalizationRegistry<() => Promise<void>>((close) => void clos
 
 /** Starts listening for commands after a delay, and with `isShared` for shared stores too. Returns a stop function. */
 export function listenForCommands(
-  context: EmbeddedContext,
+  context: WriterContext,
   directory: string,
   isShared: boolean,
 ): () => Promise<void> {
-  const close = listenSoon({ directory, open: weakly(weakRef(context)), isShared })
+  const close = listenSoon({
+    directory,
+    open: weakly(weakRef(context)),
+    calls: WRITER_CALLS,
+    isShared,
+  })
   collected.register(context, close)
   return close
 }
 
 /** The listener must not prevent the store from being garbage collected. */
-const weakly = (context: Weak<EmbeddedContext>) => (): EmbeddedContext | undefined =>
-  context.deref()
+const weakly = (context: Weak<WriterContext>) => (): WriterContext | undefined => context.deref()
 
 function listenSoon(options: ListenOptions): () => Promise<void> {
   let listening: Promise<RpcListener | undefined> | undefined

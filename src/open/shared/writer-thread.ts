@@ -3,31 +3,17 @@
 
 import { workerData } from 'node:worker_threads'
 import { openFiles } from '../../bucket/store/cold.js'
-import { journalFromProxy, type ProxiedSettings } from '../../cluster/journal-proxy.js'
+import { journalFromProxy } from '../../cluster/journal-proxy.js'
 import type { NativeStore } from '../../core/addon/binding.js'
 import { runWithProgress } from '../../core/addon/progress.js'
-import { type ErrorData, toData } from '../../core/errors/error-data.js'
+import { toData } from '../../core/errors/error-data.js'
 import { hasCode } from '../../core/errors/errors.js'
 import { wait } from '../../core/loop/platform.js'
 import { commitLoneAppends } from '../../remote/lone-appends.js'
 import { announceOpening } from '../../remote/shared/discovery-file.js'
-import type { WritingOptions } from '../../remote/shared/writing-options.js'
+import type { WriterMessage, WriterThreadData } from '../../remote/shared/writing-options.js'
 import { end, endRequested, parent, quickCommitMs } from '../../threads/parent-thread.js'
 import type { OpenProgress } from '../../types/index.js'
-
-export interface WriterThreadData {
-  readonly directory: string
-  readonly options: Omit<WritingOptions, 'node'>
-  readonly node: ProxiedSettings | undefined
-  /** One shared number, which the parent sets to 1 when it has found another writer or is closing. */
-  readonly stopFlag: Int32Array
-}
-
-export type WriterMessage =
-  | { readonly is: 'locked'; readonly error: ErrorData }
-  | { readonly is: 'progress'; readonly progress: OpenProgress }
-  | { readonly is: 'opening' | 'resigned' }
-  | { readonly is: 'ended'; readonly error?: ErrorData }
 
 const TRY_MS = 10
 /** `ERR_FORMAT` is reported only after this many attempts, because another process may be creating the store. */

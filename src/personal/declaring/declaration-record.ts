@@ -4,6 +4,7 @@
 import { appendAsWriter } from '../../core/append/own-append.js'
 import type { Effect, FencingToken, NewValue } from '../../core/calls/writer.js'
 import type { WriterContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import { describe } from '../../core/errors/describe.js'
 import {
   hasCode,
@@ -43,10 +44,6 @@ const MAX_BYTES = 1 << 20
 const RELOAD_MS = 100
 const WATCH_MS = 1000
 
-export interface DeclaringContext {
-  readonly declaration: DeclarationRecord
-}
-
 /**
  * Returns the stored history as JSON, or '' if there is none. A damaged history counts as none, because the store must
  * still open. See `lost-declaration.ts`.
@@ -59,11 +56,14 @@ export async function readDeclaration(state: StateLog): Promise<string> {
 }
 
 /** No writer tells a read-only store that the history has changed. The timer keeps neither it nor the process alive. */
-export function watchDeclaration(weak: Weak<WriterContext & DeclaringContext>): void {
+export function watchDeclaration(weak: Weak<WriterContext>): void {
   const timer = setInterval(() => {
     const context = weak.deref()
     if (context === undefined || context.session.closed) clearInterval(timer)
-    else context.declaration.reload().catch(() => {})
+    else
+      declarationRecord(context)
+        .reload()
+        .catch(() => {})
   }, WATCH_MS).unref()
 }
 
@@ -309,3 +309,7 @@ export class DeclarationRecord {
         enforcedAfter.set(fact, addon.newest())
   }
 }
+
+export const declarationRecord = perStore(
+  (context: WriterContext) => new DeclarationRecord(() => context),
+)

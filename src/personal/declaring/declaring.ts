@@ -40,7 +40,7 @@ export async function recordOwnDeclaration(
   const { own, ownClear } = declarations
   recordContestedFields(store)
   recordEncryptOption(store)
-  if (store.info.readOnly || store.hasReadToken) return
+  if (store.info.readOnly || store.access.permission === 'read') return
   const lacksStored = (): boolean => {
     const { stored, isLost } = declarations.history
     return stored === undefined && (isLost ? isGiven : own.size > 0)
@@ -54,7 +54,7 @@ export async function recordOwnDeclaration(
   // A store whose events cannot be read must still record the rest. The failure is reported below.
   await findStored().catch(() => {})
   refuseUndeclaredSchemas(store)
-  if (!store.maySaveState) return
+  if (!store.access.maySaveState) return
   if (session.keys !== undefined) {
     checkInBackground(store)
     await surveyUndeclared(store)
@@ -128,13 +128,13 @@ function refuseUndeclaredSchemas({ queue: { declarations, schemas } }: StoreCont
  * filters on that field are refused.
  */
 function recordContestedFields(store: StoreContext): void {
-  const { queue, writer, maySaveState } = store
+  const { queue, writer, access } = store
   queue.declarations.onContested = async (found) => {
     const [[fact, field], { history }] = [found, queue.declarations]
     const newest = history.versionsOf(fact).at(-1)
     if (newest !== undefined && !clearNames(newest).includes(field))
       return writer.call(ENCRYPT_DROPPED, found)
-    if (maySaveState) {
+    if (access.maySaveState) {
       await checkFirstEncrypted(store, found)
       return writer.call(DECLARE_PERSONAL, { facts: {}, encrypted: [found] })
     }

@@ -21,8 +21,8 @@ export const ENVELOPE_BOUND: CallDeclaration<undefined, number> = {
  * since the store was opened.
  */
 export async function newestEnvelopeBound(context: StoreContext): Promise<number | undefined> {
-  if (context.isLimited) return undefined
-  if (!context.session.isRemote) return envelopeBoundHere(context)
+  if (context.access.isLimited) return undefined
+  if (context.access.mode !== 'connected') return envelopeBoundHere(context)
   return context.writer.call(ENVELOPE_BOUND, undefined)
 }
 

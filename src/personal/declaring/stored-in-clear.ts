@@ -47,7 +47,7 @@ export async function findStoredInClear(
     if (isTagged) stored.tagged.push(fact)
   }
   // Removed events cannot be read, so after a loss nothing shows that their facts were not personal.
-  if (isLost || context.isLimited) return stored
+  if (isLost || context.access.isLimited) return stored
   const known = new Set([...visible, ...own.keys(), ...inForce.keys()])
   const removed = (await removedFactsOf(context)).filter((fact) => !known.has(fact))
   stored.facts.push(...removed.slice(0, MAX_FACTS - visible.length))

@@ -20,12 +20,12 @@ import { checkFirstUndeclared } from './tightening.js'
 export function recordEncryptOption(store: StoreContext): void {
   store.queue.declarations.onUndeclared = async (found) => {
     // One tenant must not be able to stop the filters of all others.
-    if (store.isLimited)
+    if (store.access.isLimited)
       throw invalidArgument(
         'events.encrypt',
         `would hide fields of '${found[0]}' events from filters, and this token may not tell the store so: declare the fact instead, as in ${memberPath('encryption.personal', [found[0]])} = { subject: 'entity' }`,
       )
-    if (!store.maySaveState) return
+    if (!store.access.maySaveState) return
     await checkFirstUndeclared(store, found)
     await store.writer.call(DECLARE_PERSONAL, { facts: {}, undeclared: [found] })
   }

@@ -2,11 +2,12 @@
 // problem. One that outlasts its estimate is, because pruning or garbage collection has then stopped.
 // The store and the vault each record their own copies, by the time before which those must have lost all data.
 
+import { clusterNode } from '../../cluster/interface/node.js'
 import type { CallDeclaration } from '../../core/calls/writer.js'
+import type { WriterContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { dateNow } from '../../core/loop/platform.js'
 import { integer } from '../../core/validate/options.js'
-import type { DeletionContext } from '../../deletion/context.js'
 import type { Problem } from '../../types/index.js'
 import { restorePointsUntil } from './expiring-copies.js'
 
@@ -34,14 +35,16 @@ export const AWAIT_COPY: CallDeclaration<AwaitedCopy, void> = {
 }
 
 /** Nodes share their journal, but each has its own bucket. */
-const prefixOf = ({ session }: DeletionContext, copy: AwaitedCopy['copy']): string =>
+const prefixOf = ({ session }: WriterContext, copy: AwaitedCopy['copy']): string =>
   `awaited/${copy}/${copy === 'bucket' ? (session.health.node ?? '') : ''}/`
 
 /** Returns the estimate for a copy, or undefined if it has lost the data. */
-const untilOf = async (context: DeletionContext, { copy, time }: AwaitedCopy) =>
-  copy === 'bucket' ? restorePointsUntil(context, time) : context.cluster?.writtenDataUntil(time)
+const untilOf = async (context: WriterContext, { copy, time }: AwaitedCopy) =>
+  copy === 'bucket'
+    ? restorePointsUntil(context, time)
+    : clusterNode(context)?.writtenDataUntil(time)
 
-export async function awaitCopyHere(context: DeletionContext, awaited: AwaitedCopy): Promise<void> {
+export async function awaitCopyHere(context: WriterContext, awaited: AwaitedCopy): Promise<void> {
   if (!Object.hasOwn(ADVICE, awaited?.copy))
     throw invalidArgument('copy', "must be 'journal' or 'bucket'")
   const time = integer(awaited.time, 'time', 0, Number.MAX_SAFE_INTEGER)
@@ -53,7 +56,7 @@ export async function awaitCopyHere(context: DeletionContext, awaited: AwaitedCo
 }
 
 /** Also removes the records of the waits that have ended. */
-export async function overdueCopies(context: DeletionContext, now = dateNow()): Promise<Problem[]> {
+export async function overdueCopies(context: WriterContext, now = dateNow()): Promise<Problem[]> {
   const isOverdue = async (copy: AwaitedCopy['copy']): Promise<boolean> => {
     const prefix = prefixOf(context, copy)
     for await (const page of context.state.list('node', prefix)) {
@@ -62,7 +65,8 @@ export async function overdueCopies(context: DeletionContext, now = dateNow()): 
         const time = Number(name.slice(prefix.length))
         if ((await untilOf(context, { copy, time })) !== undefined) return true
         // The list must not wait for a write. The next check repeats one that fails.
-        if (context.maySaveState) context.state.set('node', name, undefined, -1).catch(() => {})
+        if (context.access.maySaveState)
+          context.state.set('node', name, undefined, -1).catch(() => {})
       }
     }
     return false

@@ -47,7 +47,7 @@ export async function erase(
   return await store.order.runBeside('\0vault', async () => {
     if (append !== undefined) await checkRecord(store, events, subjects)
     if (subjects.length === 0) return { keys: 0, complete: true }
-    if (store.isLimited) await checkLimits(store, cache.gate.store.info.id, subjects, events)
+    if (store.access.isLimited) await checkLimits(store, cache.gate.store.info.id, subjects, events)
     const vault = await cache.gate.forDestroying(ERASE)
     const unknown = new Set<string>()
     const marking = vault.markErased(subjects, (subject, wasKnown) => {
@@ -135,7 +135,7 @@ async function checkRecord(
   events: readonly NewEvent[],
   subjects: readonly string[],
 ): Promise<void> {
-  demand(store.permission?.() ?? 'admin', 'append', 'erase() with the option append')
+  demand(store.access.permission, 'append', 'erase() with the option append')
   if (store.info.readOnly) {
     const message = 'The store is read-only, so erase() cannot append: open it for writing.'
     throw fromData({ code: 'ERR_READ_ONLY', message })

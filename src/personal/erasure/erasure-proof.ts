@@ -39,7 +39,7 @@ export async function proveErasure(
 ): Promise<Omit<Erased, 'keys'>> {
   const reasons = new Reasons()
   const search = new ReadableSearch(store, subjects)
-  if (store.isLimited) reasons.addLimitedToken()
+  if (store.access.isLimited) reasons.addLimitedToken()
   const [ofStore, ofVault] = await Promise.all([
     unpurgedIn(store, 'store', reasons),
     unpurgedIn(gate.store, 'vault', reasons),
@@ -57,7 +57,7 @@ export async function proveErasure(
   addUnknownSubjects(reasons, gate, subjects, (one) => unknown.has(one) && !search.found.has(one))
   const found = [...unknown].filter((one) => search.found.has(one))
   await reasons.check('which of its subjects exist', () => markKnown(found))
-  const mayWrite = !store.info.readOnly && store.permission?.() !== 'read'
+  const mayWrite = !store.info.readOnly && store.access.permission !== 'read'
   if (!mayWrite) {
     const message =
       'This process may not write to the store, which would therefore accept an older backup of the vault that still has the keys. Repeat the call on a writable store.'
@@ -67,14 +67,14 @@ export async function proveErasure(
     await reasons.check('the dead letters of consumers', () =>
       addConsumers(reasons, store, subjects, receipt),
     )
-  if (!store.isLimited)
+  if (!store.access.isLimited)
     await reasons.check('the tables of SQL projections', async () => {
       const names = (await tablesWithSubjects(store, subjects, position)).map((one) => `'${one}'`)
       const message = `The tables of SQL projections may still have the data: ${listOf(names)}. Do what problems() says for each, wait for its upTo(), and call erase() again.`
       if (names.length > 0) reasons.add('tables', message)
     })
   // This comes after the checks of the live values, so that none is replaced unseen between the two.
-  if (mayWrite && !store.isLimited)
+  if (mayWrite && !store.access.isLimited)
     await reasons.check('the replaced values in the state log', () =>
       store.writer.call(PURGE_VALUES, undefined),
     )
@@ -100,7 +100,7 @@ export async function proveErasure(
     ...(!isSearched && { readable: 'unknown' }),
     ...(isSearched && count > 0 && { readable: count, readableEvents: listed }),
     ...(isSearched && count === 0 && search.needsCompaction && { needsCompaction: true }),
-    ...(store.isLimited && store.session.personal && { partlyChecked: true }),
+    ...(store.access.isLimited && store.session.personal && { partlyChecked: true }),
     ...((ofStore?.bucketKeepsVersions || ofVault?.bucketKeepsVersions) && {
       bucketKeepsVersions: true,
     }),
@@ -145,12 +145,12 @@ class Reasons {
 }
 
 async function unpurgedIn(
-  { isLimited, writer }: StoreContext,
+  { writer, access }: StoreContext,
   name: string,
   reasons: Reasons,
 ): Promise<Unpurged | undefined> {
   let unpurged: Unpurged | undefined
-  if (isLimited) reasons.addLimitedToken()
+  if (access.isLimited) reasons.addLimitedToken()
   else
     await reasons.check(`whether the ${name} has finished its purges`, async () => {
       unpurged = await writer.call(READ_UNPURGED, undefined)
@@ -167,11 +167,11 @@ const hadPlaintext = ({ session, queue }: StoreContext): boolean =>
 /** `torn/` has only the ends of interrupted writes, so it counts only if those may have been readable. */
 async function addSetAside(
   reasons: Reasons,
-  { isLimited, writer }: StoreContext,
+  { writer, access }: StoreContext,
   name: string,
   includesTorn: boolean,
 ): Promise<void> {
-  if (isLimited) return
+  if (access.isLimited) return
   await reasons.check(`the files that the ${name} has set aside`, async () => {
     for (const folder of await writer.call(READ_SET_ASIDE, undefined))
       if (folder !== 'torn' || includesTorn)

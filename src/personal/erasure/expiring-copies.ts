@@ -5,11 +5,13 @@ import { createHash } from 'node:crypto'
 import { readBucketRecord } from '../../bucket/record.js'
 import { removalNote } from '../../bucket/removal-mark.js'
 import { restorePointsExpiry } from '../../bucket/restore-points.js'
+import { bucketBackup } from '../../bucket/store/interface.js'
+import { clusterNode } from '../../cluster/interface/node.js'
 import type { CallDeclaration } from '../../core/calls/writer.js'
+import type { WriterContext } from '../../core/context.js'
 import { dateNow } from '../../core/loop/platform.js'
 import { checkStrings } from '../../core/read/filter.js'
 import { outstandingPurge } from '../../deletion/compaction/purge-bucket.js'
-import type { DeletionContext } from '../../deletion/context.js'
 import { deletionReading } from '../../deletion/deletions.js'
 
 /** Returns until when a node's journal has the events that were written before a time, and have been deleted since. */
@@ -21,13 +23,13 @@ export const JOURNAL_UNTIL: CallDeclaration<number, number | undefined> = {
 
 /** The journal is pruned in order, so the first deletion after that time decides. Each later one has raised the epoch. */
 export async function journalUntilHere(
-  context: DeletionContext,
+  context: WriterContext,
   time: number,
 ): Promise<number | undefined> {
   const { deletionEpoch } = context.addon
   const deletions = await deletionReading(context).toArray()
   const since = deletions.filter(({ kind, at }) => kind !== 'retention' && Number(at) >= time)
-  return context.cluster?.deletedDataUntil(deletionEpoch - Math.max(since.length - 1, 0))
+  return clusterNode(context)?.deletedDataUntil(deletionEpoch - Math.max(since.length - 1, 0))
 }
 
 /** An erasure's plaintext that the store's own files no longer have. */
@@ -47,9 +49,11 @@ export const NOTE_PLAINTEXT_GONE: CallDeclaration<RemovedPlaintext, void> = {
 }
 
 export async function notePlaintextGoneHere(
-  { state, cluster }: DeletionContext,
+  context: WriterContext,
   { of, hasExpired }: RemovedPlaintext,
 ): Promise<void> {
+  const { state } = context
+  const cluster = clusterNode(context)
   const names = namesOf(of)
   const known = await state.getMany('node', names)
   // Each node purges expired events in its own time, and any of them may upload the next base.
@@ -79,10 +83,11 @@ export const COPIES_UNTIL: CallDeclaration<RemovedPlaintext, CopiesUntil> = {
 
 /** Only a collection or a pruning that has happened counts. The clock merely gives the estimate. */
 export async function copiesUntilHere(
-  context: DeletionContext,
+  context: WriterContext,
   { of, hasExpired }: RemovedPlaintext,
 ): Promise<CopiesUntil> {
-  const { state, cluster } = context
+  const { state } = context
+  const cluster = clusterNode(context)
   const noted = (await state.getMany('node', namesOf(of))).flatMap((value) =>
     value === undefined ? [] : Number(Buffer.from(value).toString()),
   )
@@ -94,11 +99,12 @@ export async function copiesUntilHere(
 
 /** Returns until when restore points have what the files lost at a time. `isMarked` says that a purge covers it. */
 export async function restorePointsUntil(
-  context: DeletionContext,
+  context: WriterContext,
   goneAt: number,
   isMarked = true,
 ): Promise<number | undefined> {
-  const { bucket, directory } = context
+  const { directory } = context
+  const bucket = bucketBackup(context)
   const record = directory === undefined ? undefined : await readBucketRecord(directory)
   if (bucket === undefined && record === undefined) return undefined
   if ((bucket?.keptSince ?? 0) > goneAt) return undefined

@@ -39,10 +39,12 @@ export async function recordOutcome(
   reasons: readonly ErasureReason[],
 ): Promise<void> {
   // No unlimited token could repeat the erasure in a tenant's own vault, and so nothing would end its entry.
-  if (store.isLimited && !(await store.writer.call(READ_BINDING, vault.store.info.id))) return
+  if (store.access.isLimited && !(await store.writer.call(READ_BINDING, vault.store.info.id)))
+    return
   const open = reasons.filter(({ until }) => until === undefined)
   const codes = [...new Set(open.map(({ code }) => code))]
-  const mayWrite = !store.isLimited && !store.info.readOnly && store.permission?.() !== 'read'
+  const mayWrite =
+    !store.access.isLimited && !store.info.readOnly && store.access.permission !== 'read'
   for (let at = 0; at < subjects.length; at += MARKS_AT_ONCE) {
     const marks = await vault.firstMarks(subjects.slice(at, at + MARKS_AT_ONCE))
     const isInStore =

@@ -4,11 +4,11 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { formerCopiesIn } from '../../cluster/interface/former-copies.js'
+import { clusterNode } from '../../cluster/interface/node.js'
 import type { CallDeclaration } from '../../core/calls/writer.js'
 import type { WriterContext } from '../../core/context.js'
 import { fromSystem } from '../../core/errors/errors.js'
 import { compactFiles } from '../../deletion/compaction/compact-files.js'
-import type { DeletionContext } from '../../deletion/context.js'
 
 /** Rewrites the state log without its replaced and removed values, unless it has none. */
 export const PURGE_VALUES: CallDeclaration<undefined, void> = {
@@ -19,7 +19,9 @@ export const PURGE_VALUES: CallDeclaration<undefined, void> = {
   writes: 'checkpoint',
 }
 
-export async function purgeValuesHere({ session, state, cluster }: DeletionContext): Promise<void> {
+export async function purgeValuesHere(context: WriterContext): Promise<void> {
+  const { session, state } = context
+  const cluster = clusterNode(context)
   await state.settled()
   await compactFiles(session, 'state', 0)
   await cluster?.purges.request('values')

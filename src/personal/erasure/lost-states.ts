@@ -4,7 +4,7 @@
 import type { StoreContext } from '../../core/context.js'
 import { streamReading } from '../../core/read/plain-readings.js'
 import { readHead } from '../../core/read/single-events.js'
-import { DELETE_SNAPSHOTS } from '../../core/state/calls.js'
+import { DELETE_SNAPSHOTS } from '../../folds/calls.js'
 import { hasErased, partsOfEncrypted } from '../../folds/encrypted-states.js'
 import {
   fallbackOf,
@@ -41,7 +41,7 @@ export async function statesLostWith(
   subjects: readonly string[],
 ): Promise<string[]> {
   const { session } = context
-  if (context.isLimited || subjects.length === 0) return []
+  if (context.access.isLimited || subjects.length === 0) return []
   // Catch up first, because a rule in another process may have just expired events.
   await readHead(session)
   if (!session.native.hasExpired) return []
@@ -65,7 +65,7 @@ export async function removeErasedSnapshots(
   subjects: readonly string[],
 ): Promise<void> {
   const { session, state, order, writer } = context
-  if (!context.maySaveState || subjects.length === 0) return
+  if (!context.access.maySaveState || subjects.length === 0) return
   if ((await ruleRecords(session, state).readable()).length === 0) return
   const erased = new Set(subjects)
   for await (const { entity, head } of snapshotsWith(context, erased)) {

@@ -89,15 +89,15 @@ export class ReadableSearch {
 
   /** Set `keepsPurged` or `keepsExpired` if the bucket or the journal may still have such events. */
   async run(keepsPurged: boolean, keepsExpired: boolean): Promise<void> {
-    const { session, info, state, queue, maySaveState, writer } = this.#store
+    const { session, info, state, queue, writer, access } = this.#store
     const refuseOtherLog = session.pinLog()
     const head = await newestPosition(session)
     // No writer tells a read-only store of new declarations.
-    if (info.readOnly && !writer.isOverRpc)
+    if (info.readOnly && access.mode === 'embedded')
       queue.declarations.setHistory(await readDeclaration(state))
     const { personal, native } = session
     if (personal === undefined) return
-    if (!this.#store.isLimited)
+    if (!this.#store.access.isLimited)
       await this.states.searchOwnSnapshots(this.#subjects, [...personal.facts.keys()])
     await this.#searchUndeclared(personal, head)
     const { deletionEpoch, expiries } = native
@@ -134,7 +134,7 @@ export class ReadableSearch {
         await this.states.search(fact, entities, common(expired, unproven))
       refuseOtherLog()
       const isChanged = native.deletionEpoch !== deletionEpoch || native.expiries !== expiries
-      if (!hasOneSubject || !maySaveState || isChanged) continue
+      if (!hasOneSubject || !access.maySaveState || isChanged) continue
       // Later erasures must not skip the ranges of removed events while those may have copies.
       const { withExpired, unreadable } = this.states
       const unknown = [
@@ -236,7 +236,7 @@ export class ReadableSearch {
   }
 
   async #encryptedRanges(protection: Protection): Promise<readonly PositionRange[]> {
-    if (this.#store.isLimited) return []
+    if (this.#store.access.isLimited) return []
     return this.#store.writer.call(READ_ENCRYPTED_RANGES, protection)
   }
 
@@ -249,7 +249,7 @@ export class ReadableSearch {
   }
 
   async #removedRanges(): Promise<RemovedRanges> {
-    const listed = this.#store.isLimited ? [] : await deletionReading(this.#store).toArray()
+    const listed = this.#store.access.isLimited ? [] : await deletionReading(this.#store).toArray()
     const all = listed.filter(({ firstPosition }) => firstPosition !== undefined)
     const deletions = all.filter(({ kind }) => kind !== 'retention')
     const expiries = all.filter(({ kind }) => kind === 'retention')

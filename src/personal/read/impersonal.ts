@@ -2,9 +2,9 @@
 // they get only text that cannot have come from data: identifiers from source code, and members of fixed lists.
 
 import { constants } from 'node:os'
+import { ERROR_BRAND } from '../../core/errors/brand.js'
 import { causesOf } from '../../core/errors/causes.js'
 import { CodedError, type ErrorCode } from '../../core/errors/errors.js'
-import { ERROR_BRAND } from '../../proof/signed-formats.js'
 
 /** Consumers save a summary with each waiting key. */
 const MAX_LENGTH = 600

@@ -6,6 +6,7 @@ import { writeUuid } from '../../core/codec/uuid.js'
 import type { StoreContext, WriterContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { checkWindow } from '../../core/read/window.js'
+import { valueLocks } from '../../core/state/locks.js'
 import { decodeRecord, encodeRecord } from '../../core/state/records.js'
 import type { Binding, BindingChange } from './calls.js'
 
@@ -35,9 +36,10 @@ export async function bindVault(context: WriterContext, change: BindingChange): 
  * afterwards.
  */
 export async function replaceBinding(
-  { state, snapshotLocks }: WriterContext,
+  context: WriterContext,
   { previous, next: { vault, checkpoint, acceptedUpTo } }: BindingChange,
 ): Promise<Binding> {
+  const { state } = context
   writeUuid(new Uint8Array(16), 0, vault, 'vault')
   checkWindow.after(String(checkpoint), 'checkpoint')
   checkWindow.after(acceptedUpTo ?? -1, 'acceptedUpTo')
@@ -46,6 +48,8 @@ export async function replaceBinding(
     if (bound !== undefined && !isSameBinding(bound, previous)) return present
     return encodeRecord({ vault, checkpoint, acceptedUpTo: acceptedUpTo ?? bound?.acceptedUpTo })
   }
-  const stored = await snapshotLocks.run(`\0${NAME}`, () => state.change('node', NAME, replace))
+  const stored = await valueLocks(context).run(`\0${NAME}`, () =>
+    state.change('node', NAME, replace),
+  )
   return decodeRecord(stored as Uint8Array) as Binding
 }

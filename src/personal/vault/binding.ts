@@ -98,8 +98,8 @@ export class VaultBinding {
 
   /** Whether the stored binding names this vault, and this copy of the vault has reached the binding's checkpoint. */
   async isReached(): Promise<boolean> {
-    const { info, isLimited } = this.#vault.store
-    if (isLimited) return false
+    const { info, access } = this.#vault.store
+    if (access.isLimited) return false
     const binding = await this.read()
     return binding?.vault === info.id && this.#vault.hasReached(binding.checkpoint)
   }
@@ -121,10 +121,10 @@ export class VaultBinding {
   }
 
   get #mayRecord(): boolean {
-    const { info, permission, isLimited } = this.#store
-    if (info.readOnly || permission?.() === 'read') return false
+    const { info, access } = this.#store
+    if (info.readOnly || access.permission === 'read') return false
     // A tenant may have a vault of its own, so a limited token must not create the store's binding.
-    return !isLimited || this.#binding !== undefined
+    return !access.isLimited || this.#binding !== undefined
   }
 
   get #isVerified(): boolean {

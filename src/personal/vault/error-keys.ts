@@ -48,7 +48,7 @@ export class ErrorKeys {
   }
 
   async #create(generation: number): Promise<void> {
-    if (!this.#gate.mayWrite || this.#gate.store.isLimited) return
+    if (!this.#gate.mayWrite || this.#gate.store.access.isLimited) return
     const vault = await this.#gate.forOwnKeys()
     await vault.put(ERROR_KEYS + generation, fillRandom(new Uint8Array(KEY_BYTES)), 'none')
   }

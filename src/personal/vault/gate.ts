@@ -1,11 +1,11 @@
 // The only way to reach the vault.
 //
-// Events cannot be removed from every backup and export, so personal data is encrypted with one key for each subject,
-// and erased by destroying that key. The keys are kept in a second store, the vault (vault.ts). This is safe only with
-// the right vault in its latest state. So before each use, the gate checks that this copy of the vault is current, and
+// Erasing a subject by destroying its key is safe only with the right vault (vault.ts) in its latest state.
+// So before each use, the gate checks that this copy of the vault is current, and
 // that it belongs to the store (binding.ts). Before a change, it also checks that the master keys are current, and that
 // the caller has permission for every step. docs/internals/encryption.md explains the design.
 
+import { type BucketDurability, bucketDurability } from '../../bucket/store/durability.js'
 import type { StoreContext } from '../../core/context.js'
 import { fromData } from '../../core/errors/error-data.js'
 import { demand } from '../../core/permissions.js'
@@ -37,14 +37,14 @@ export async function erasedAmong(
 
 export class VaultGate {
   readonly #session: StoreContext['session']
-  readonly #durability: StoreContext['durability'] | undefined
+  readonly #durability: BucketDurability | undefined
   readonly #vault: Vault
   readonly #binding: VaultBinding
 
   constructor(store: StoreContext, vault: Vault) {
     this.#session = store.session
     // Only a remote writer needs this. A writer in this thread uploads the vault before the store by itself.
-    this.#durability = store.writer.isOverRpc ? store.durability : undefined
+    this.#durability = store.access.mode !== 'embedded' ? bucketDurability(store) : undefined
     this.#vault = vault
     this.#binding = new VaultBinding(store, vault)
   }
@@ -118,7 +118,7 @@ export class VaultGate {
   ): Promise<
     Pick<Vault, 'store' | 'markErased' | 'markKnown' | 'firstMarks' | 'destroyKeys' | 'rewrap'>
   > {
-    const mayFinish = async () => demand(this.store.permission?.() ?? 'admin', 'admin', call)
+    const mayFinish = async () => demand(this.store.access.permission, 'admin', call)
     await inVault(mayFinish())
     if (this.store.info.readOnly) {
       const message = `The vault is read-only, and ${call} changes it: open the vault for writing.`

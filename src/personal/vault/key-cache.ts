@@ -228,7 +228,7 @@ export class KeyCache implements DataKeys {
   /** Returns the key of the blind index. The first store that needs one, and may write to the vault, creates it. */
   async indexKey(): Promise<DataKey> {
     const [key] = (await this.fetch([INDEX_KEY])) as [DataKey]
-    if (key.isUsable || !this.gate.mayWrite || this.gate.store.isLimited) return key
+    if (key.isUsable || !this.gate.mayWrite || this.gate.store.access.isLimited) return key
     const [vault, writable] = [await this.gate.forReading(), await this.gate.forOwnKeys()]
     await inVault(this.#create(vault, writable, key))
     return key

@@ -53,7 +53,7 @@ export class BlindIndexSearch implements BlindIndex {
   constructor(store: StoreContext, keys: KeyCache) {
     this.#store = store
     this.#keys = keys
-    store.onViewChanged?.(() => this.#coverage.clear())
+    store.access.onViewChanged?.(() => this.#coverage.clear())
   }
 
   get #personal(): PersonalData {
@@ -156,7 +156,8 @@ export class BlindIndexSearch implements BlindIndex {
    * that both share a round trip.
    */
   async #pullFirst<E>(cursor: Cursor<E>, filters: readonly CheckedFilter[]): Promise<readonly E[]> {
-    const checking = () => this.#store.session.isRemote && this.#refuseUncovered(filters, undefined)
+    const checking = () =>
+      this.#store.access.mode === 'connected' && this.#refuseUncovered(filters, undefined)
     const [events = []] = await Promise.all([cursor.pull(), checking()])
     return events
   }

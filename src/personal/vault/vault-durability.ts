@@ -1,5 +1,7 @@
 // Refuses a vault that is less durable than its store. The store's encrypted events would outlive their keys.
 
+import { bucketDurability } from '../../bucket/store/durability.js'
+import { sharedBucketUrl } from '../../bucket/store/interface.js'
 import type { StoreContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 
@@ -12,9 +14,12 @@ export interface Survival {
 }
 
 export const survivalOf = (store: StoreContext): Survival => ({
-  isOnDisk: store.session.isRemote ? !store.isServedFromMemory : store.path !== undefined,
+  isOnDisk:
+    store.access.mode === 'connected' ? !store.access.isServedFromMemory : store.path !== undefined,
   hasCopy:
-    store.info.isNode || store.durability.level !== undefined || store.bucketUrl !== undefined,
+    store.info.isNode ||
+    bucketDurability(store).level !== undefined ||
+    sharedBucketUrl(store) !== undefined,
 })
 
 export function refuseLessDurable(vault: StoreContext, store: Survival): void {

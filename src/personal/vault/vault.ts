@@ -2,7 +2,6 @@
 // or marks the subject as erased. Features reach it only through `gate.ts`.
 
 import { isDeepStrictEqual } from 'node:util'
-import { syncStore } from '../../core/close.js'
 import type { StoreContext } from '../../core/context.js'
 import { CodedError, hasCode, invalidArgument, keyError } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
@@ -11,6 +10,7 @@ import { EVERYTHING } from '../../core/read/filter.js'
 import { LogQuery } from '../../core/read/query.js'
 import { newestPosition } from '../../core/read/session.js'
 import { readEachLatest } from '../../core/read/single-events.js'
+import { syncStore } from '../../core/sync.js'
 import { KEY_BYTES, type KeyRing } from '../../core/validate/secrets.js'
 import { compactStore } from '../../deletion/compaction/compact.js'
 import { deleteEvents } from '../../deletion/delete.js'
@@ -61,7 +61,7 @@ export class Vault {
   }
 
   get mayWrite(): boolean {
-    return !this.store.info.readOnly && this.store.permission?.() !== 'read'
+    return !this.store.info.readOnly && this.store.access.permission !== 'read'
   }
 
   /**
@@ -172,7 +172,7 @@ export class Vault {
       // check.
       const expect = {
         [subject]: version,
-        ...(!this.store.isLimited && { [MASTER_KEYS]: known.version }),
+        ...(!this.store.access.isLimited && { [MASTER_KEYS]: known.version }),
       }
       try {
         return (await this.#append({ entity: subject, fact: KEY, payload }, expect)).position

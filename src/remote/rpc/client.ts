@@ -8,7 +8,7 @@ import { isUint8Array } from 'node:util/types'
 import type { NativeStore } from '../../core/addon/binding.js'
 import { hasConditions, updateRetryHeaders } from '../../core/append/packed.js'
 import { hasError } from '../../core/append/receipt.js'
-import { APPEND_CALL } from '../../core/calls/calls.js'
+import { APPEND_CALL } from '../../core/calls/declared.js'
 import {
   diverged,
   type ErrorData,

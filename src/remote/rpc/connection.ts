@@ -5,7 +5,7 @@ import { PROTOCOL } from '../../core/addon/layouts.js'
 import { type AppendSettings, updateRetryHeaders } from '../../core/append/packed.js'
 import { hasError } from '../../core/append/receipt.js'
 import { APPENDING_RESERVED, hasReserved } from '../../core/append/reserved.js'
-import { APPEND_CALL } from '../../core/calls/calls.js'
+import { APPEND_CALL } from '../../core/calls/declared.js'
 import type { CallDeclaration } from '../../core/calls/writer.js'
 import type { StoreContext } from '../../core/context.js'
 import { type ErrorData, fromData, otherRelease, toData } from '../../core/errors/error-data.js'
@@ -22,8 +22,10 @@ import { clearTimeout, setTimeout, type Weak, weakRef } from '../../core/loop/pl
 import { isThenable } from '../../core/loop/thenable.js'
 import { within } from '../../core/loop/time.js'
 import { rpcReadBudget } from '../../core/loop/turn-budget.js'
+import type { CallHandler } from '../../core/part.js'
 import { demand, type Permission } from '../../core/permissions.js'
 import type { KeyRing } from '../../core/validate/secrets.js'
+import { contention } from '../../folds/commands/contention.js'
 import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
 import { ClientConditions } from './conditions.js'
@@ -65,7 +67,7 @@ const CLOSING_MS = 2000
 export interface ConnectionOptions {
   readonly context: StoreContext
   /** The writer's calls, by name. */
-  readonly calls: ReadonlyMap<string, { readonly declared: CallDeclaration<never, unknown, never> }>
+  readonly calls: ReadonlyMap<string, Pick<CallHandler, 'declared'>>
   /** Reading calls that features add to `READING_CALLS`. */
   readonly moreReads?: Readonly<Record<string, ReadingRow>>
   /** The client's permission. */
@@ -189,11 +191,11 @@ export class RpcConnection implements Receiver {
     const { context, right, address } = this.#options
     const { conditions } = context.session.health
     if (!this.isEstablished || !this.#channel.isOpen) return
-    if (!context.isLimited)
+    if (!context.access.isLimited)
       this.#conditions ??= new ClientConditions(conditions, (known) =>
         this.#send(KIND.conditions, 0, known),
       )
-    if (context.isLimited || right === 'read') {
+    if (context.access.isLimited || right === 'read') {
       this.#untrusted ??= UntrustedConditions.of(conditions)
       this.#untrusted.receive(this, given, address)
     } else this.#conditions?.receive(given)
@@ -219,21 +221,21 @@ export class RpcConnection implements Receiver {
         return this.#channel.authenticate(records)
       }
       if (typeof handshakeRequest.client === 'string') await replace?.(handshakeRequest.client)
-      const { session, isLimited, limits, path } = this.#options.context
+      const { session, path, access } = this.#options.context
       const { seen } = handshakeRequest
-      const hasDiverged = seen !== undefined && !(await reachSeen(session, seen, isLimited))
+      const hasDiverged = seen !== undefined && !(await reachSeen(session, seen, access.isLimited))
       const peer = {
         version: PROTOCOL,
         right,
-        isLimited,
+        isLimited: access.isLimited,
         ...(path === undefined && { isInMemory: true as const }),
-        limits: limits?.digest,
+        limits: access.limits?.digest,
         status: this.#status.current(),
         node: session.health.node,
         ...(session.health.hasCurrentReads && { hasCurrentReads: true as const }),
         canResign: resign !== undefined,
         hasDiverged,
-        marks: this.#isLocal ? this.#options.context.contention.marks : [],
+        marks: this.#isLocal ? contention(this.#options.context).marks : [],
         ...proofs,
       }
       this.#send(KIND.result, id, peer)
@@ -260,12 +262,16 @@ export class RpcConnection implements Receiver {
   }
 
   #watch(): void {
-    const { session, contention, queue } = this.#options.context
+    const { session, queue } = this.#options.context
     this.#unwatch.push(queue.declarations.watch(() => this.#sendStatus()))
     if (session.health.node !== undefined)
       this.#unwatch.push(session.health.watch(() => this.#sendStatus()))
     if (this.#isLocal)
-      this.#unwatch.push(contention.watch((mark, isSet) => this.#send(KIND.mark, 0, [mark, isSet])))
+      this.#unwatch.push(
+        contention(this.#options.context).watch((mark, isSet) =>
+          this.#send(KIND.mark, 0, [mark, isSet]),
+        ),
+      )
   }
 
   #sendStatus(): void {
@@ -366,7 +372,7 @@ export class RpcConnection implements Receiver {
   #appended({ action, readBack }: ServedCall, outcomes: Uint8Array): unknown {
     const { context, onForbidden } = this.#options
     // The engine denies a limited token's appends individually, in their outcomes.
-    if (context.isLimited && hasError(outcomes, 'ERR_FORBIDDEN')) onForbidden?.(action)
+    if (context.access.isLimited && hasError(outcomes, 'ERR_FORBIDDEN')) onForbidden?.(action)
     const isWanted = Array.isArray(readBack) && this.#hasRoomForBytes()
     return isWanted ? withEvents(this.#reads, outcomes, readBack) : outcomes
   }

@@ -1,6 +1,6 @@
 // Keeps a client's list of cluster nodes up to date.
 
-import { CLUSTER_STATS } from '../../core/calls/calls.js'
+import { CLUSTER_STATS } from '../../cluster/interface/calls.js'
 import { fromData, toData } from '../../core/errors/error-data.js'
 import { unlessAborted } from '../../core/loop/abort.js'
 import { clearInterval, setInterval } from '../../core/loop/platform.js'

@@ -13,7 +13,7 @@ import {
 } from '../../core/append/packed.js'
 import type { ReadBack } from '../../core/append/read-back.js'
 import { failedOutcomes, Outcomes } from '../../core/append/receipt.js'
-import { APPEND_CALL } from '../../core/calls/calls.js'
+import { APPEND_CALL } from '../../core/calls/declared.js'
 import { toData } from '../../core/errors/error-data.js'
 import { overloaded } from '../../core/errors/errors.js'
 import type { BatchSource } from '../../core/read/batch.js'

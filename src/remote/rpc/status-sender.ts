@@ -1,4 +1,6 @@
 // Builds the status that a server sends to one client, and detects when it has changed.
+
+import { bucketDurability } from '../../bucket/store/durability.js'
 import type { StoreContext } from '../../core/context.js'
 import type { LogStatus } from './handshake.js'
 import { hashAt } from './seen.js'
@@ -24,7 +26,7 @@ export class StatusSender {
   }
 
   #read(): LogStatus {
-    const { session, limits, info } = this.#context
+    const { session, info, access } = this.#context
     const { native } = session
     const { deletionEpoch, expiries, hasExpired } = native
     const newest = native.newest()
@@ -32,18 +34,18 @@ export class StatusSender {
     this.#newest = newest
     const status: { -readonly [K in keyof LogStatus]: LogStatus[K] } = {
       newest,
-      deletionEpoch: limits?.deletions.epoch ?? deletionEpoch,
+      deletionEpoch: access.limits?.deletions.epoch ?? deletionEpoch,
       // A client uses this only to look for a newer saved state, and a limited client has no saved states.
-      expiries: limits === undefined ? expiries : 0,
+      expiries: access.limits === undefined ? expiries : 0,
       hasExpired,
       hasLost: hasExpired && native.hasLost,
     }
     const { text } = info
     const { problem } = session.health
     if (this.#hash !== undefined) status.hash = this.#hash
-    if (deletionEpoch > 0 && limits === undefined)
+    if (deletionEpoch > 0 && access.limits === undefined)
       status.epochHash = session.addon.epochHash(deletionEpoch) ?? undefined
-    if (this.#context.durability.level) status.bucket = this.#context.durability.level
+    if (bucketDurability(this.#context).level) status.bucket = bucketDurability(this.#context).level
     if (text !== this.#info) status.info = text
     if (problem !== undefined) status.problem = problem
     this.#info = text
@@ -52,7 +54,7 @@ export class StatusSender {
 
   /** Returns the status if the client lacks it. `isHeard` says whether the client is sure to process it. */
   news(isHeard: boolean): LogStatus | undefined {
-    const { session, limits, info } = this.#context
+    const { session, info, access } = this.#context
     const known = this.#known
     // The change count takes one call into the engine, whereas the whole status takes six.
     const changes = session.addon.changeCountNow()
@@ -62,8 +64,9 @@ export class StatusSender {
       isDeclared &&
       changes === known?.changes &&
       known.status.problem === session.health.problem &&
-      known.status.bucket === this.#context.durability.level &&
-      (limits === undefined || limits.deletions.epoch === known.status.deletionEpoch) &&
+      known.status.bucket === bucketDurability(this.#context).level &&
+      (access.limits === undefined ||
+        access.limits.deletions.epoch === known.status.deletionEpoch) &&
       info.text === this.#info
     if (isSame) return undefined
     const status = this.#read()

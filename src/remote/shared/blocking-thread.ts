@@ -1,7 +1,7 @@
 // The thread that performs appendSync() for a shared store, while the program's thread is blocked.
 
 import { workerData } from 'node:worker_threads'
-import { APPEND_CALL } from '../../core/calls/calls.js'
+import { APPEND_CALL } from '../../core/calls/declared.js'
 import { toData } from '../../core/errors/error-data.js'
 import { end, endRequested } from '../../threads/parent-thread.js'
 import type { RpcClient } from '../rpc/client.js'

@@ -6,7 +6,7 @@ import {
   receiveMessageOnPort,
   type Worker,
 } from 'node:worker_threads'
-import type { NativeOptions } from '../../core/addon/binding.js'
+import type { DirectoryOptions } from '../../bucket/store/cold.js'
 import { hasError } from '../../core/append/receipt.js'
 import { type ErrorData, fromData } from '../../core/errors/error-data.js'
 import { startThread } from '../../threads/starting.js'
@@ -14,7 +14,7 @@ import type { RpcClient } from '../rpc/client.js'
 
 export interface BlockingThreadData {
   readonly directory: string
-  readonly options: NativeOptions
+  readonly options: DirectoryOptions
   readonly timeoutMs: number
   readonly port: MessagePort
   /** One shared number: the id of the last call that was answered. */

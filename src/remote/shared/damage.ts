@@ -1,9 +1,9 @@
 // Tells the writer of damage that a shared store's reader has found, so that the store refuses writes as an embedded one
 // does. The writer reads the place itself, because a reader may still remember damage that has since been repaired.
 
-import { CHECK_DAMAGE } from '../../core/calls/calls.js'
 import type { StoreContext } from '../../core/context.js'
 import { onCorruption } from '../../core/errors/errors.js'
+import { CHECK_DAMAGE } from '../../problems/calls.js'
 import type { RpcClient } from '../rpc/client.js'
 
 /** Returns a function that resolves once the writer has checked all damage that the reader knows. */

@@ -20,7 +20,7 @@ import {
 import { fromSystem } from '../../core/errors/errors.js'
 import type { Info } from '../../core/info.js'
 import { now, parseJson, pause } from '../../core/loop/platform.js'
-import type { WriterMessage, WriterThreadData } from '../../open/shared/writer-thread.js'
+import type {} from '../../open/shared/writer-thread.js'
 import { startThread } from '../../threads/starting.js'
 import type { OpenProgress } from '../../types/index.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../rpc/channel.js'
@@ -28,7 +28,7 @@ import type { Dialer } from '../rpc/dialer.js'
 import { type EstablishedChannel, localHandshake, type Peer } from '../rpc/handshake.js'
 import { encode, KIND } from '../rpc/messages.js'
 import { addressOf, type DiscoveryFile, identityOf, readDiscoveryFile } from './discovery-file.js'
-import type { WritingOptions } from './writing-options.js'
+import type { WriterMessage, WriterThreadData, WritingOptions } from './writing-options.js'
 
 export const TIMEOUT_MS = 30_000
 const TRY_MS = 10

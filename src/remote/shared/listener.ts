@@ -4,10 +4,11 @@ import cluster from 'node:cluster'
 import { chmod, chown, readdir, rm } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
+import type { WriterContext } from '../../core/context.js'
 import { fromSystem } from '../../core/errors/errors.js'
 import { pid, platform, randomUUID } from '../../core/loop/platform.js'
-import type { EmbeddedContext } from '../../open/context.js'
-import { WRITER_CALLS } from '../../open/handlers.js'
+import type { CallHandler } from '../../core/part.js'
+import { protection } from '../../integrity/options.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../rpc/channel.js'
 import { Connections, HANDSHAKE_BYTES } from '../rpc/connection.js'
 import type { HandshakeRequest } from '../rpc/handshake.js'
@@ -42,7 +43,9 @@ export interface RpcListener {
 export interface ListenOptions {
   readonly directory: string
   /** Returns the store's context, or undefined if it was garbage collected. */
-  open(): EmbeddedContext | undefined
+  open(): WriterContext | undefined
+  /** The writer's calls, by name. */
+  readonly calls: ReadonlyMap<string, CallHandler>
   readonly isShared: boolean
   /** Releases the lock. It is set only if another process can take over from this writer. */
   resign?(): void
@@ -89,6 +92,7 @@ function isAnswering(address: string): Promise<boolean> {
 export async function listenLocally({
   directory,
   open,
+  calls,
   isShared,
   resign,
 }: ListenOptions): Promise<RpcListener> {
@@ -111,11 +115,11 @@ export async function listenLocally({
     }
     const terms = {
       context: store,
-      calls: WRITER_CALLS,
+      calls,
       right: 'admin',
       maxBytes: LOCAL_MAX_BYTES,
       admit,
-      keys: store.integrity?.keys,
+      keys: protection(store)?.keys,
       ...(resign && { resign }),
     } as const
     connections.add(new Channel(overSocket(socket), HANDSHAKE_BYTES), terms)

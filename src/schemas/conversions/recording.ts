@@ -10,7 +10,7 @@ import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from './calls.js'
 /** This happens only at the start. Otherwise two programs that disagree would overwrite each other for ever. */
 export async function recordConversions(store: StoreContext): Promise<void> {
   const { session, queue, info, writer } = store
-  if (!store.maySaveState || info.readOnly) return
+  if (!store.access.maySaveState || info.readOnly) return
   const [{ given }, stored] = [session.conversions, queue.declarations.history.conversions]
   if (isDeepStrictEqual(withProgram(stored, given), stored)) return
   await keepTrying(

@@ -6,7 +6,7 @@
 // session token of an earlier response.
 
 import { staleCopy } from '../../cluster/errors.js'
-import { CLUSTER_STATS } from '../../core/calls/calls.js'
+import { CLUSTER_STATS } from '../../cluster/interface/calls.js'
 import type { StoreContext } from '../../core/context.js'
 import { describe } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'

@@ -1,5 +1,6 @@
 // Folds and commands over HTTP. The caller applies the events and decides; the server does the other steps of `execute()`.
 
+import { bucketDurability } from '../../bucket/store/durability.js'
 import { markAsOfFold } from '../../core/append/conditions.js'
 import { appendOnce, receiptFor } from '../../core/append/idempotency.js'
 import type { StoreContext } from '../../core/context.js'
@@ -95,8 +96,8 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
     // Look for the receipt after the read. If the events include those of an earlier attempt of this command, the caller
     // then gets its receipt, and does not decide again.
     const receipt = key && (await receiptFor(context.session, key, entity))
-    const awaitsBucket = key !== undefined && context.durability.level === 'default'
-    if (awaitsBucket && receipt) await context.durability.after(() => receipt)
+    const awaitsBucket = key !== undefined && bucketDurability(context).level === 'default'
+    if (awaitsBucket && receipt) await bucketDurability(context).after(() => receipt)
     // As in `load()`, the version of a partial state includes the expired events.
     if (partial && !key && entity !== undefined && (await hiddenIn(context, input, bounds)))
       offset = await skipExpired(context.session, entity, offset, bounds.asOf)
@@ -144,9 +145,10 @@ export async function showCommand(call: HttpCall): Promise<void> {
   const { key, entity } = commandOf(call)
   await endOfRead(call, undefined, -1)
   call.exchange.session?.refuseIfStale(true)
-  const { session, durability } = contextOf(call.store, 'execute')
+  const { session } = contextOf(call.store, 'execute')
   const receipt = await receiptFor(session, key, entity)
-  if (receipt && durability.level === 'default') await durability.after(() => receipt)
+  if (receipt && bucketDurability(contextOf(call.store, 'execute')).level === 'default')
+    await bucketDurability(contextOf(call.store, 'execute')).after(() => receipt)
   if (receipt !== undefined) return call.exchange.json(200, receipt)
   const detail =
     'No command with this id has appended events. A command on an entity is found only with ?entity=.'

@@ -1,6 +1,7 @@
 // Lets a command over HTTP conflict with deletions, as that of a `Store` does. The response with a fold's events has
 // the deletion epoch in a header, and the caller sends that header back with its append.
 
+import { bucketDurability } from '../../bucket/store/durability.js'
 import { UNSET } from '../../core/append/guard.js'
 import type { Appender } from '../../core/append/idempotency.js'
 import type { StoreContext } from '../../core/context.js'
@@ -17,15 +18,15 @@ const UNCHECKED = { expiries: UNSET, token: UNSET, follows: UNSET, correction: U
 
 /** Call this before reading the events. A limited token gets no guard, because it may not learn the deletion epoch. */
 export const guardHeaders = (context: StoreContext): object =>
-  context.isLimited ? {} : { [HEADER]: context.session.native.deletionEpoch }
+  context.access.isLimited ? {} : { [HEADER]: context.session.native.deletionEpoch }
 
 /** Returns an appender that checks the request's guard, or undefined if the request has none. */
 export function guardedAppender({ store, exchange }: HttpCall): Appender | undefined {
   const header = exchange.headers[HEADER]
   if (header === undefined) return undefined
   const context = contextOf(store, 'execute')
-  if (context.isLimited) return undefined
-  const { session, queue, durability } = context
+  if (context.access.isLimited) return undefined
+  const { session, queue } = context
   const deletionEpoch = integer(
     numberOrText(String(header)),
     'Tetralog-Guard',
@@ -42,9 +43,9 @@ export function guardedAppender({ store, exchange }: HttpCall): Appender | undef
             ? conflictOf(events as NewEvent[], options as AppendOptions)
             : error
         })
-    if (!durability.appliesToAppend(options)) return send()
-    durability.refuseIfUnavailable()
-    return durability.after(send)
+    if (!bucketDurability(context).appliesToAppend(options)) return send()
+    bucketDurability(context).refuseIfUnavailable()
+    return bucketDurability(context).after(send)
   }
   return { session, queue: { append, durability: queue.durability } }
 }

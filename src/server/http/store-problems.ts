@@ -8,6 +8,6 @@ import type { HttpCall } from './route.js'
 /** The vault stays in the program's thread, and is no business of a limited token. */
 export function storeProblems({ store, vaultPort }: HttpCall): Promise<Problem[]> {
   const context = contextOf(store, 'problems')
-  const mayAskVault = vaultPort !== undefined && !context.isLimited
+  const mayAskVault = vaultPort !== undefined && !context.access.isLimited
   return listProblems(context, mayAskVault ? () => askProblems(vaultPort) : undefined)
 }

@@ -1,6 +1,7 @@
 // store.serve(): runs a server in its own thread, so that a busy program and busy clients do not block each other.
 
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { isTemporaryCopy } from '../../cluster/interface/node-settings.js'
 import { type ProxiedSettings, proxyJournal } from '../../cluster/journal-proxy.js'
 import type { StoreContext, WriterContext } from '../../core/context.js'
 import { type ErrorData, fromData } from '../../core/errors/error-data.js'
@@ -8,11 +9,15 @@ import { closed, invalidArgument } from '../../core/errors/errors.js'
 import { warn } from '../../core/health/warnings.js'
 import { now } from '../../core/loop/platform.js'
 import type { ConversionRecord } from '../../core/read/conversion-record.js'
-import { WRITER_CALLS } from '../../open/handlers.js'
+import type { Integrity } from '../../integrity/options.js'
+import { protection } from '../../integrity/options.js'
+import { WRITER_CALLS } from '../../open/parts.js'
 import type { Declarations } from '../../personal/read/declarations.js'
 import { KeyCache } from '../../personal/vault/key-cache.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../../remote/rpc/channel.js'
 import { RpcConnection } from '../../remote/rpc/connection.js'
+import type { SharedOptions } from '../../remote/shared/options.js'
+import { sharedOptions } from '../../remote/shared/options.js'
 import { startThread } from '../../threads/starting.js'
 import type { Serving } from '../../types/serving.js'
 import type { Logger, LogLevel } from './logger.js'
@@ -34,13 +39,15 @@ export type ServerThreadData = {
   readonly conversions: ConversionRecord
 } & (
   | {
-      readonly shared: Omit<NonNullable<StoreContext['shared']>, 'node'>
+      readonly shared: Omit<SharedOptions, 'node'>
       readonly node: ProxiedSettings | undefined
     }
   | AttachedEngine
 )
 
-export interface AttachedEngine extends Pick<StoreContext, 'path' | 'integrity'> {
+export interface AttachedEngine {
+  readonly path: string | undefined
+  readonly integrity: Integrity | undefined
   readonly key: string
   readonly port: MessagePort
   readonly maxPayloadBytes: number
@@ -73,9 +80,9 @@ export async function serve(
   ownVault?: StoreContext,
   logger?: Logger,
 ): Promise<Supervised> {
-  const { session, shutdown } = context
+  const { access, session, shutdown } = context
   const vault = session.keys instanceof KeyCache ? session.keys.gate.store : ownVault
-  if (session.isRemote)
+  if (access.mode === 'connected')
     throw invalidArgument(
       'serve()',
       'needs the files of the store: call it on a store that was opened locally',
@@ -134,9 +141,11 @@ interface ServerThread {
  * because it does not trust those who can write its directory.
  */
 function tokenDirectoryOf(context: StoreContext, settings: ListenSettings): string | undefined {
-  const { info, integrity, isTemporary } = context
-  if (hasOwnTokens(settings) || info.readOnly || integrity || isTemporary) return undefined
-  return context.shared?.directory ?? (context as WriterContext).directory
+  const { info } = context
+  const integrity = protection(context)
+  if (hasOwnTokens(settings) || info.readOnly || integrity || isTemporaryCopy(context))
+    return undefined
+  return sharedOptions(context)?.directory ?? (context as WriterContext).directory
 }
 
 function startServer(
@@ -149,7 +158,9 @@ function startServer(
   const { schemas } = context.queue
   const schemaPort = given.schemas === undefined ? schemas && schemaPortOf(schemas) : undefined
   const settings = { ...given, vaultPort, schemaPort }
-  const { session, shared, path, integrity } = context
+  const { session, path } = context
+  const shared = sharedOptions(context)
+  const integrity = protection(context)
   const { port1, port2: port } = new MessageChannel()
   const { node: own, ...options } = shared ?? {}
   const node = own && proxyJournal(own)

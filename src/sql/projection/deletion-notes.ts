@@ -15,6 +15,7 @@ import { countMissed, countPurged } from '../../core/read/missed.js'
 import { isExact } from '../../core/read/patterns.js'
 import { LogQuery } from '../../core/read/query.js'
 import type { Window } from '../../core/read/window.js'
+import { valueLocks } from '../../core/state/locks.js'
 import { encodeRecord } from '../../core/state/records.js'
 import type { StateLog } from '../../core/state/state-log.js'
 import { digestOfMatch } from './options.js'
@@ -69,10 +70,10 @@ export function withNotes<T>(
   plan: (records: Records) => Promise<Notes>,
   commit: (fencingTokens: readonly FencingToken[]) => Promise<T>,
 ): Promise<T> {
-  const { state, addon, snapshotLocks } = context
+  const { state, addon } = context
   const turnOf = (value: Uint8Array | undefined) => ({ kind: 'node', name: TURN, value }) as const
   const readTurn = async () => (state.isReplicated ? state.get('node', TURN) : undefined)
-  return snapshotLocks.run(`\0${TURN}`, async () => {
+  return valueLocks(context).run(`\0${TURN}`, async () => {
     for (; ; await wait(jittered(RETRY_MS))) {
       let turn = turnOf(await readTurn())
       const records = await tablesIn(state)

@@ -173,7 +173,7 @@ export class ProjectionLease {
       order: 'log',
       since: this.name,
       missed: this.missed,
-      owner: this.#context.writer.isOverRpc && !isLast ? this.#owner : undefined,
+      owner: this.#context.access.mode !== 'embedded' && !isLast ? this.#owner : undefined,
       waiting: { unfinished, parked: 0, first: undefined, newest, successes: 0, index: undefined },
     }
   }

@@ -9,6 +9,7 @@
 // docs/internals/sql.md explains the design.
 
 import { inspect } from 'node:util'
+import { bucketDurability } from '../../bucket/store/durability.js'
 import { CLOSING_MS } from '../../consumers/options.js'
 import type { StoreContext } from '../../core/context.js'
 import { messageOf } from '../../core/errors/describe.js'
@@ -64,14 +65,14 @@ export async function projectInto(
   refuseInvalidFilters(session, definition.filters)
   if (shutdown.isClosing) throw closed()
   // Check permissions now. The lease would be refused too, but only after `reset` had emptied the tables.
-  if (context.isLimited) throw forbiddenIfLimited(CALL, 'append')
-  if (context.hasReadToken) throw forbidden(CALL, 'append', 'read')
+  if (context.access.isLimited) throw forbiddenIfLimited(CALL, 'append')
+  if (context.access.permission === 'read') throw forbidden(CALL, 'append', 'read')
   if (info.readOnly) {
     const message = `${CALL} needs a lease from the store's writer, but the store is read-only: open it with shared: true instead.`
     throw coded('ERR_READ_ONLY', message, {})
   }
-  if (context.durability.appliesToDelivery(definition.durability))
-    context.durability.refuseIfUnavailable()
+  if (bucketDurability(context).appliesToDelivery(definition.durability))
+    bucketDurability(context).refuseIfUnavailable()
   definition.signal?.throwIfAborted()
   return ExternalProjection.begin(context, definition, openTarget, vault)
 }

@@ -1,9 +1,9 @@
 // The main loop of a projection into another database. It applies events while this process has the lease, and
 // otherwise watches the checkpoint. No other code queries the database, so the projection's queries never overlap.
 
-import { confirmingTask, mayConfirmLater } from '../../bucket/store/durability.js'
+import { bucketDurability, confirmingTask, mayConfirmLater } from '../../bucket/store/durability.js'
 import { checkStart } from '../../consumers/run/start.js'
-import { SYNC } from '../../core/calls/calls.js'
+import { SYNC } from '../../core/calls/declared.js'
 import { positionOf } from '../../core/codec/checkpoint.js'
 import type { StoreContext } from '../../core/context.js'
 import { isLogReplaced } from '../../core/errors/error-data.js'
@@ -397,11 +397,14 @@ export class Runner implements LeaseHolder {
   }
 
   get #awaitsBucket(): boolean {
-    return this.#context.durability.appliesToDelivery(this.#definition.durability)
+    return bucketDurability(this.#context).appliesToDelivery(this.#definition.durability)
   }
 
   #confirm(position: number): Promise<number> {
-    return this.#confirming.retry(() => this.#context.durability.confirm(position), mayConfirmLater)
+    return this.#confirming.retry(
+      () => bucketDurability(this.#context).confirm(position),
+      mayConfirmLater,
+    )
   }
 
   #advance(position: number, applied: number): void {
@@ -435,7 +438,7 @@ export class Runner implements LeaseHolder {
       // Only a server's log can be restored while the projection is running. In any other case, another copy of the
       // store has changed the tables, and rebuilding would make the two copies overwrite each other for ever.
       const mayBeRestored =
-        isLogReplaced(error) || (this.#context.session.isRemote && !this.#mustCheck)
+        isLogReplaced(error) || (this.#context.access.mode === 'connected' && !this.#mustCheck)
       if (!mayBeRestored) throw diverged(this.#definition.name, state, this.#context.info.id)
       this.#mustCheck = true
       return 0

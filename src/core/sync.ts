@@ -1,0 +1,38 @@
+// Implements `sync()`, the one call that the core handles itself.
+
+import { APPEND_CALL, SYNC } from './calls/declared.js'
+import type { StoreContext, WriterContext } from './context.js'
+import { perStore } from './context.js'
+import type { Part } from './part.js'
+import { allowLimited, handle } from './part.js'
+
+/** Set on a node. Resolves when all earlier appends have settled, which the engine alone cannot tell there. */
+export const appendsSettled = perStore<() => Promise<void>>()
+
+/** Resolves when the writer has all earlier appends, and all other earlier writing calls have settled. */
+export async function afterEarlierWrites({ session, queue, order }: StoreContext): Promise<void> {
+  session.refuseIfClosed()
+  const handedOver = queue.handedOver()
+  await order.settled()
+  await handedOver
+  await queue.notResent()
+}
+
+export async function syncStore(context: StoreContext): Promise<void> {
+  await afterEarlierWrites(context)
+  await context.writer.call(SYNC, undefined)
+}
+
+export async function syncHere(context: WriterContext): Promise<void> {
+  const settled = appendsSettled(context)
+  if (settled !== undefined) await settled()
+  await context.addon.sync()
+}
+
+export const CORE: Part = {
+  handlers: [handle(SYNC, syncHere)],
+  limitedHandlers: [
+    allowLimited(APPEND_CALL, (token, submission) => token.append(submission)),
+    allowLimited(SYNC),
+  ],
+}
