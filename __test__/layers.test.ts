@@ -7,7 +7,7 @@ const page = readFileSync('docs/internals/README.md', 'utf8')
 
 /** Returns the row of each part in the table under a heading. The top row is 0. */
 function rowsUnder(heading: string): Map<string, number> {
-  const section = page.split(`\n### ${heading}\n`)[1]?.split('\n#')[0] ?? ''
+  const section = page.split(`\n### ${heading}\n`)[1]?.split(/(?<=\|)\n\n/)[0] ?? ''
   const cells = [...section.matchAll(/^\| (`.*?) \|/gm)].map(([, cell = '']) => cell)
   return new Map(
     cells.flatMap((cell, row) =>
@@ -73,16 +73,42 @@ test('every import of the package points down', () => {
   const imports = packageImports([...rows.keys()])
   expect(violations(rows, imports)).toEqual([])
   expect(new Set(imports.flatMap(({ from, to }) => [from, to]))).toEqual(new Set(rows.keys()))
-  const between = (from: RegExp) =>
-    new Set(imports.filter((one) => from.test(one.from)).map(({ to }) => to))
-  expect(between(/^features/)).not.toContain('rpc/')
-  // The journals are entries of their own, and must not load a second copy of the store.
-  expect(between(/^journals/)).toEqual(new Set(['journals/', 'base/', 'types/']))
-  expect(between(/^(emmett|testing|sql)/)).toEqual(
-    new Set(['emmett/', 'testing/', 'sql/', 'index.ts', 'base/', 'types/']),
-  )
-  expect(between(/^client/)).toEqual(new Set(['client/', 'base/', 'types/']))
-  expect(between(/^proof/)).toEqual(new Set(['proof/', 'base/']))
+  const ofCore = imports.filter(({ from }) => from === 'core/').map(({ to }) => to)
+  expect(new Set(ofCore)).toEqual(new Set(['core/', 'types/']))
+})
+
+/** Returns the files that loading a file loads. Types are not loaded, and the main entry is a bundle of its own. */
+function loadedBy(entry: string): Set<string> {
+  const loaded = new Set([entry])
+  for (const file of loaded) {
+    const text = readFileSync(posix.join('src', file), 'utf8')
+    for (const [, path] of text.matchAll(
+      /^(?:import|export) (?!type )[^']*?from '(\.[^']*)\.js'/gm,
+    )) {
+      const target = posix.join(file, '..', `${path}.ts`)
+      if (target !== '../index.ts') loaded.add(target)
+    }
+  }
+  return loaded
+}
+
+test.each([
+  ...['client', 'emmett', 'proof', 'sql', 'testing'].map((name) => `${name}/index.ts`),
+  ...['nats', 'postgres'].map((name) => `cluster/journals/${name}.ts`),
+])('the separate entry %s loads no second copy of the store', (entry) => {
+  const ofStore = ['store.ts', 'core/addon/binding.ts', 'core/context.ts']
+  expect(loadedBy('store.ts').isSupersetOf(new Set(ofStore))).toBe(true)
+  expect([...loadedBy(entry)].filter((file) => ofStore.includes(file))).toEqual([])
+})
+
+test('every part that has a part.ts is listed, and that file says what the part does', () => {
+  const listed = readFileSync('src/open/parts.ts', 'utf8')
+  const parts = filesIn('src', '/part.ts').filter((file) => file !== 'core/part.ts')
+  expect(parts).toContain('folds/part.ts')
+  for (const file of parts) {
+    expect(listed).toContain(`'../${file.replace(/ts$/, 'js')}'`)
+    expect(readFileSync(`src/${file}`, 'utf8')).toMatch(/^\/\/ \w/)
+  }
 })
 
 test('the files of the package import each other without a cycle', () => {

@@ -37,7 +37,7 @@ const hasChanged = (pattern) => changed.some((path) => pattern.test(path))
 function testFiles() {
   const own = changed.filter((path) => /\.test\.(ts|mjs)$/.test(path) && existsSync(root + path))
   const store = named.length === 0 && hasChanged(/^(src\/|index\.ts)/) ? STORE_TESTS : []
-  return [UNIT_TESTS, '__test__/layers', '__test__/links', ...store, ...named, ...own]
+  return [UNIT_TESTS, '__test__/layers', ...store, ...named, ...own]
 }
 
 async function checkPackage() {

@@ -33,7 +33,7 @@ const AVERAGED = 32
 export interface Stamp {
   readonly deletionEpoch: number
   readonly expiries: number
-  /** See state/corrections.ts. */
+  /** See snapshots/corrections.ts. */
   readonly correction: number
   /** See `RecentStates.era`. */
   readonly era: number

@@ -1,4 +1,4 @@
-// Decides whether a saved state is what the running fold would compute. snapshots.ts looks for another if it may not be.
+// Decides whether a saved state is what the running fold would compute. snapshots/finding.ts looks for another if it may not be.
 
 import type { StoreContext } from '../core/context.js'
 import type { EventType, Fold } from '../types/index.js'

@@ -1,5 +1,5 @@
 // The entry 'tetralog/sql': projections into the tables of a SQL database. This folder has the drivers and the SQL
-// statements. The projection itself runs inside the store, in `features/external-projections/`.
+// statements. The projection itself runs inside the store, in `projection/`.
 
 import type { Store } from '../../index.js'
 import { describe } from '../core/errors/describe.js'

@@ -1,5 +1,5 @@
 // Implements `project()`: a state in this process's memory that follows the log. Saving it is the job of
-// projection-state.ts.
+// state.ts.
 
 import { inspect } from 'node:util'
 import { positionOf } from '../../core/codec/checkpoint.js'

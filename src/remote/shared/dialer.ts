@@ -20,7 +20,6 @@ import {
 import { fromSystem } from '../../core/errors/errors.js'
 import type { Info } from '../../core/info.js'
 import { now, parseJson, pause } from '../../core/loop/platform.js'
-import type {} from '../../open/shared/writer-thread.js'
 import { startThread } from '../../threads/starting.js'
 import type { OpenProgress } from '../../types/index.js'
 import { Channel, LOCAL_MAX_BYTES, overSocket } from '../rpc/channel.js'

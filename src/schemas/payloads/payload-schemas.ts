@@ -1,5 +1,5 @@
 // Validates payloads against a store's schemas. Every payload passes through here while its event is packed, whichever
-// call appends it. Events that are read are only searched for missing fields, by `read/required-fields.ts`.
+// call appends it. Events that are read are only searched for missing fields, by `required-fields.ts`.
 
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
