@@ -235,7 +235,7 @@ export const races = [
     name: 'command-decides-on-deleted-events',
     workload: 'contention',
     mode: 'connected',
-    edits: [[DECISION_APPEND, 'context.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
+    edits: [[DECISION_APPEND, 'context.access.isLimited ? UNSET : stamp.deletionEpoch', 'UNSET']],
   },
   {
     name: 'entry-is-resent-without-its-rows',

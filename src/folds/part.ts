@@ -1,7 +1,7 @@
 // Computes states from events. An event-sourced program has no stored current state: it applies events to an initial
 // state, and a fold (fold.ts) says how. `load()` computes a state once (load.ts), `execute()` also appends the events
-// that a decision returns (commands/), and `project()` keeps a state up to date (projections/). Saved states
-// (snapshots/) let long histories load quickly.
+// that a decision returns (commands/run-command.ts), and `project()` keeps a state up to date (projections/). Saved
+// states (snapshots/) let long histories load quickly.
 //
 // What must stay true: a state is what the running fold would compute from the visible events, whatever was cached or
 // saved. See docs/internals/folds.md.

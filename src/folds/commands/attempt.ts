@@ -6,68 +6,56 @@
 // A command whose `decide` returns a promise cannot have followers, and cannot be a follower. Such a `decide` may read
 // the store, and would not find the pending events that its state includes. A synchronous `decide` is safe, because all
 // reads of the store are asynchronous.
-import { isAsyncFunction } from 'node:util/types'
 import { unlessAborted } from '../../core/loop/abort.js'
+import { inOwnAsyncContext } from '../../core/loop/context.js'
 import { isThenable } from '../../core/loop/thenable.js'
 import type { Basis } from './basis.js'
 import { eventsOfDecision } from './decision.js'
 import { DecisionAppend } from './decision-append.js'
-import type { Turn } from './decision-locks.js'
-import type { CommandRequest } from './request.js'
+import type { DecisionLocks, Turn } from './decision-locks.js'
+import { decideAs, type PendingDecision } from './nesting.js'
+import type { CommandRequest, Decide } from './request.js'
 
 /** The parts of a command that an attempt needs. */
 export interface Decider<S> extends CommandRequest<S> {
-  callDecide(basis: Basis<S>, isFollower: boolean): unknown
+  readonly decide: Decide<S>
+  readonly locks: DecisionLocks
+  readonly within: PendingDecision | undefined
   /** Throws if the server's log has been replaced, as by a restore, since the command was called. */
   readonly refuseOtherLog: () => void
+  hasDecided: boolean
+  /** Whether the next decision repeats one whose state was neither a guess nor pending. */
+  isRetry: boolean
 }
-
-/** Whether `decide` is declared `async`. Other functions may return a promise too, but only calling them shows that. */
-export const isKnownAsync = (decide: unknown): boolean => isAsyncFunction(decide)
 
 /** The append of such a command joins the queue only after its function, so it can neither follow nor be followed. */
 export const hasTransaction = <S>({ options }: CommandRequest<S>): boolean =>
   options.append?.transaction !== undefined
 
-/** One call of `decide`. It results in an append, a failure, or neither if there is nothing to append. */
+/**
+ * One call of `decide`. It results in an append, a failure, or neither if there is nothing to append. No step throws,
+ * because an error counts only once the basis is confirmed, and a follower's must not reach its leader.
+ */
 export class CommandAttempt<S> {
   readonly basis: Basis<S>
   /** For a follower, the last append before it. Its basis has the events of that append. */
   readonly previous: DecisionAppend<S> | undefined
-  /** Set if `decide` has returned a promise. */
-  promise: Promise<unknown> | undefined
+  /** Whether `decide` has returned a promise. */
+  isAsync = false
   append: DecisionAppend<S> | undefined
   failure: { readonly error: unknown } | undefined
+  /** Whether the append has failed in a way that uses up one of the command's attempts. */
+  hasConflict = false
   /** The state for the caller, if nothing is appended. */
   state: S
   readonly #command: Decider<S>
+  #decision: unknown
 
-  /** Calls `decide`, and queues the append unless it has returned a promise. It never throws. */
-  constructor(
-    command: Decider<S>,
-    basis: Basis<S>,
-    previous: DecisionAppend<S> | undefined,
-    turn: Turn,
-  ) {
+  constructor(command: Decider<S>, basis: Basis<S>, previous: DecisionAppend<S> | undefined) {
     this.#command = command
     this.basis = basis
     this.previous = previous
     this.state = basis.state
-    try {
-      command.options.signal?.throwIfAborted()
-      command.context.session.refuseIfClosed()
-      const decision = command.callDecide(basis, previous !== undefined)
-      if (!isThenable(decision)) this.#queue(decision, turn.next !== undefined)
-      else {
-        this.promise = decision
-        if (this.isDiscarded) decision.then(undefined, () => {})
-      }
-      // The caller gets a fresh copy, because `decide` may have changed its copy. It is made here, because followers
-      // may apply more events to the fold's own state before this command ends.
-      if (this.append === undefined && basis.own) this.state = basis.own.copy()
-    } catch (error) {
-      this.failure = { error }
-    }
   }
 
   /**
@@ -75,28 +63,75 @@ export class CommandAttempt<S> {
    * lack the pending events.
    */
   get isDiscarded(): boolean {
-    return this.promise !== undefined && this.previous !== undefined
+    return this.isAsync && this.previous !== undefined
   }
 
-  /** Waits for a leader's promise, and queues an append that no command can follow. It never rejects. */
-  async awaitDecision(): Promise<void> {
+  decide(): void {
+    const command = this.#command
+    const { context, options, decide, isRetry } = command
+    const { state, offset, isGuess } = this.basis
     try {
-      this.#queue(await unlessAborted(this.promise, this.#command.options.signal), false)
+      options.signal?.throwIfAborted()
+      context.session.refuseIfClosed()
+      command.hasDecided = true
+      command.isRetry ||= !isGuess && this.previous === undefined
+      const decision = isRetry ? this.#decideAgain() : inOwnAsyncContext(decide, state, offset)
+      this.#decision = decision
+      if (!isThenable(decision)) return
+      this.isAsync = true
+      if (this.isDiscarded) decision.then(undefined, () => {})
+      this.#copyState()
     } catch (error) {
       this.failure = { error }
     }
   }
 
-  #queue(decision: unknown, mayBeFollowed: boolean): void {
+  async awaitDecision(): Promise<void> {
+    try {
+      this.#decision = await unlessAborted(this.#decision, this.#command.options.signal)
+    } catch (error) {
+      this.failure = { error }
+    }
+  }
+
+  /** Queues the append of the decided events, if there are any. */
+  queueAppend(turn: Turn): void {
+    if (this.failure) return
     const command = this.#command
+    const { basis, previous } = this
     const { amend, signal } = command.options
-    const events = eventsOfDecision(amend ? amend(decision) : decision, command.input.entity)
-    command.refuseOtherLog()
-    signal?.throwIfAborted()
-    if (events.length === 0) return
-    // The next follower's append names this token, and so fails unless this append succeeds.
-    const needsGuardToken =
-      mayBeFollowed && this.basis.own !== undefined && !hasTransaction(command)
-    this.append = new DecisionAppend(command, this.basis, events, this.previous, needsGuardToken)
+    const mayBeFollowed =
+      !this.isAsync &&
+      turn.next !== undefined &&
+      basis.own !== undefined &&
+      !hasTransaction(command)
+    try {
+      const decision = amend ? amend(this.#decision) : this.#decision
+      const events = eventsOfDecision(decision, command.input.entity)
+      command.refuseOtherLog()
+      signal?.throwIfAborted()
+      if (events.length > 0)
+        this.append = new DecisionAppend(command, basis, events, previous, mayBeFollowed)
+      else if (!this.isAsync) this.#copyState()
+    } catch (error) {
+      this.failure = { error }
+    }
+  }
+
+  /** A retry may have been caused by a command within `decide`, so this call is tracked (nesting.ts). */
+  #decideAgain(): unknown {
+    const { decide, locks, input, within } = this.#command
+    const { state, offset } = this.basis
+    return decideAs({ decisionLocks: locks, key: input.key, within, isDone: false }, () =>
+      inOwnAsyncContext(decide, state, offset),
+    )
+  }
+
+  /**
+   * The caller gets a fresh copy, because `decide` may have changed its own. It is made before anything is awaited,
+   * because other commands may apply more events to the fold's own state before this one ends.
+   */
+  #copyState(): void {
+    if (this.basis.own) this.state = this.basis.own.copy()
   }
 }

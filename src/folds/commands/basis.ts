@@ -1,5 +1,5 @@
 // Finds the basis, which is the state on which a leader decides. It is a cached state that has been verified, a cached
-// state that a client guesses to be current, or a loaded state.
+// state that a client guesses to be current (guesses.ts), or a loaded state.
 
 import type { StateAtOffset } from '../input.js'
 import { recentOf } from '../keeping.js'
@@ -7,7 +7,7 @@ import type { LoadedState } from '../load.js'
 import { loadNow } from '../load-now.js'
 import type { RecentState, Stamp } from '../recent-states.js'
 import { recentStates } from '../recent-states.js'
-import { isSameStamp, isUndisturbed, stampNow, stampSince } from '../snapshots/stamps.js'
+import { isSameStamp, stampNow, stampSince } from '../snapshots/stamps.js'
 import { isOwn } from '../trust.js'
 import { firstCopy, OwnState } from './own-state.js'
 import type { CommandRequest } from './request.js'
@@ -25,11 +25,17 @@ export interface Basis<S> extends StateAtOffset<S> {
   readonly isChecked: boolean
 }
 
-export function basisOf<S>(own: OwnState<S>, offset: number, isGuess: boolean): Basis<S> {
+/** Returns a basis with a copy of the fold's own state. */
+export function copyBasis<S>(own: OwnState<S>, offset: number, isGuess: boolean): Basis<S> {
   return { state: own.copy(), offset, stamp: own.entry.stamp, own, isGuess, isChecked: isGuess }
 }
 
-function keptOf<S>({ context, fold, input }: CommandRequest<S>): RecentState<S> | undefined {
+/** Returns the state that an earlier command or load has left in the cache. It may be outdated. */
+export function findKept<S>({
+  context,
+  fold,
+  input,
+}: CommandRequest<S>): RecentState<S> | undefined {
   if (fold.name === undefined || input.entity === undefined || context.access.isLimited)
     return undefined
   const kept = recentStates(context).get(input.stateKey(fold.name))
@@ -37,29 +43,19 @@ function keptOf<S>({ context, fold, input }: CommandRequest<S>): RecentState<S> 
 }
 
 /**
- * Returns a client's cached state without verifying it, if it is probably current. Verifying would take a round trip.
- */
-export function guessedBasis<S>(request: CommandRequest<S>): Basis<S> | undefined {
-  const { context } = request
-  const kept = recentStates(context).areMostlyCurrent ? keptOf(request) : undefined
-  if (kept === undefined || kept.needsCheck || !isUndisturbed(context, kept.stamp)) return undefined
-  return basisOf(new OwnState(request, kept, true), kept.offset, true)
-}
-
-/**
  * Returns an entity's state if that needs no waiting, because the cached state is current or the history is short. The
  * state reflects every write that had finished before the command with the ticket `since` was called.
  */
-export function basisNow<S>(request: CommandRequest<S>, since: number): Basis<S> | undefined {
+export function readBasisNow<S>(request: CommandRequest<S>, since: number): Basis<S> | undefined {
   const { context, fold, input } = request
   const { entity } = input
   if (entity === undefined) return undefined
   const stamp = fold.name === undefined ? stampNow(context, false) : stampSince(context, since)
   if (stamp === undefined) return undefined
-  const kept = keptOf(request)
+  const kept = findKept(request)
   if (kept && isCurrent(kept, stamp, context.session.points.version(entity))) {
     recentStates(context).noteUse(true)
-    return basisOf(new OwnState(request, kept, true), kept.offset, false)
+    return copyBasis(new OwnState(request, kept, true), kept.offset, false)
   }
   const loaded = loadNow(context, fold, input, stamp, kept)
   return loaded && basisAfterLoad(request, loaded, kept, false)
@@ -74,7 +70,7 @@ export function loadedBasis<S>(
   loaded: LoadedState<S>,
   isRetry: boolean,
 ): Basis<S> {
-  return basisAfterLoad(request, loaded, keptOf(request), isRetry)
+  return basisAfterLoad(request, loaded, findKept(request), isRetry)
 }
 
 /** `before` is the cached state that the loaded state replaces. */

@@ -1,5 +1,5 @@
-// The entry point of `execute()`. It validates the arguments, runs a `Command`, and waits for the bucket if the
-// durability requires that.
+// The entry point of `execute()`. It validates the arguments, runs the command (run-command.ts), and waits for the
+// bucket if the durability requires that.
 
 import { bucketDurability } from '../../bucket/store/durability.js'
 import { requireTransactions } from '../../core/append/transaction-option.js'
@@ -15,6 +15,7 @@ import { inputOf } from '../input.js'
 import { withDelayedAbort } from './aborting.js'
 import { Command } from './command.js'
 import type { CommandOptions, Decide } from './request.js'
+import { runCommand } from './run-command.js'
 
 const DEFAULT_ATTEMPTS = 10
 
@@ -44,7 +45,7 @@ export function execute(
     const command = new Command(context, checked, input, decide, given)
     const noted = given.partial ? undefined : input.noteNeed(checked.name, true)
     const isToBucket = bucketDurability(context).appliesToAppend(given.append)
-    const executed = isToBucket ? runToBucket(command) : command.run()
+    const executed = isToBucket ? runToBucket(command) : runCommand(command)
     // The command does not wait for the record, so that commands keep the order of their calls.
     return noted === undefined ? executed : executed.finally(() => noted)
   } catch (error) {
@@ -62,7 +63,7 @@ function runToBucket(command: Command<unknown>): Promise<unknown> {
       confirmed = bucketDurability(command.context).after(() => receipt, delayed)
       confirmed.catch(() => {})
     }
-    const executed = await command.run()
+    const executed = await runCommand(command)
     await (confirmed ?? bucketDurability(command.context).after(() => executed.receipt, signal))
     return executed
   })

@@ -4,32 +4,52 @@
 import { originalReceipt } from '../../core/append/idempotency.js'
 import { afterAppend, hasCode } from '../../core/errors/errors.js'
 import { allSpec } from '../../core/read/spec.js'
-import type { Receipt, RecordedEvent } from '../../types/index.js'
+import type { Executed, ExecutedOver, Receipt, RecordedEvent } from '../../types/index.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
-import { recentStates } from '../recent-states.js'
 import { newestNeeded } from '../snapshots/expired.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import type { Advance } from './advance.js'
+import type { CommandAttempt } from './attempt.js'
 import type { DecisionAppend } from './decision-append.js'
+import { noteGuess } from './guesses.js'
 import { firstCopy } from './own-state.js'
 import type { CommandOutcome, CommandRequest } from './request.js'
 
-/** Waits for an append, and returns the command's outcome. `onStored` is called as soon as there is a receipt. */
-export async function outcomeOf<S>(
-  append: DecisionAppend<S>,
-  onStored: ((receipt: Receipt) => void) | undefined,
-): Promise<CommandOutcome<S>> {
+export type CommandResult<S> = Executed<S> | ExecutedOver<S>
+
+/** Gives an outcome the form that `execute()` returns. */
+export function toResult<S>(
+  { input }: CommandRequest<S>,
+  { state, offset, receipt }: CommandOutcome<S>,
+): CommandResult<S> {
+  return input.entity === undefined
+    ? { state, head: offset, receipt }
+    : { state, version: offset, receipt }
+}
+
+/** Waits for an append, and returns the command's outcome. The new state is kept for the next command. */
+export async function awaitOutcome<S>(append: DecisionAppend<S>): Promise<CommandOutcome<S>> {
   const receipt = await append.receipt
   append.isStored = true
   try {
-    onStored?.(receipt)
+    append.request.onStored?.(receipt)
     const outcome = outcomeAfter(append, receipt)
     return 'then' in outcome ? await outcome : outcome
   } catch (error) {
     throw afterAppend(error)
   }
+}
+
+/** Returns the outcome of a decision to append nothing. A state that `decide` may have changed is loaded again. */
+export function outcomeWithoutAppend<S>(
+  request: CommandRequest<S>,
+  { basis: { original, offset }, state }: CommandAttempt<S>,
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
+  return original?.hasChanged()
+    ? loadAsOf(request, original.position, undefined)
+    : { state, offset, receipt: undefined }
 }
 
 /** Returns the outcome of a command whose state had to be loaded. */
@@ -50,7 +70,7 @@ function outcomeAfter<S>(
   const { context, fold, input } = request
   const { own, original, isGuess } = append.basis
   if (receipt.duplicate) return loadForDuplicate(request, receipt)
-  if (isGuess) recentStates(context).noteUse(true)
+  if (isGuess) noteGuess(request, true)
   if (advance !== undefined) {
     const isSame = append.isStoredAsApplied(receipt)
     return typeof isSame === 'boolean'
@@ -149,7 +169,7 @@ const loadAfter = <S>(request: CommandRequest<S>, receipt: Receipt): Promise<Com
   loadAsOf(request, receipt.lastPosition, receipt)
 
 /** Loads the state at a position. It loads the current one if that is unknown (-1), or if the earlier one can no longer be built. */
-export async function loadAsOf<S>(
+async function loadAsOf<S>(
   request: CommandRequest<S>,
   asOf: number,
   receipt: Receipt | undefined,

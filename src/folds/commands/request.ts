@@ -26,6 +26,8 @@ export interface CommandRequest<S> {
   readonly options: CommandOptions
   /** False while this node may not have applied everything that was stored before the call. */
   readonly hasCaughtUp: boolean
+  /** Called as soon as the command's events are stored, while a closing store still waits for it. */
+  readonly onStored: ((receipt: Receipt) => void) | undefined
 }
 
 export interface CommandOutcome<S> {
