@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import * as z from 'zod'
 import type { Store } from '../../index.js'
+import { knownDeclarations } from '../../src/personal/hook.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
 import { erasure, keys, memoryVault, releases } from '../helpers/encryption.js'
@@ -300,6 +301,6 @@ describe('a store that has lost its state log', () => {
   ])('refuses nothing if none of its %i events is encrypted', async (count, recorded) => {
     const open = await afterLoss((store) => store.append(Array(count).fill(eventOf('paid'))))
     await (await open()).append(eventOf('new'))
-    expect(contextOf(await open(), 'test').queue.declarations.history.text).toBe(recorded)
+    expect(knownDeclarations(contextOf(await open(), 'test').queue).history.text).toBe(recorded)
   })
 })

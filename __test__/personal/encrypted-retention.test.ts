@@ -8,6 +8,7 @@ import { projectionRegistry } from '../../src/folds/projections/registry.js'
 import { recentStates } from '../../src/folds/recent-states.js'
 import { encryptedKeyOf, keyOfEntity } from '../../src/folds/snapshots/saved-states.js'
 import { removeErasedSnapshots, statesLostWith } from '../../src/personal/erasure/lost-states.js'
+import { dataKeys } from '../../src/personal/hook.js'
 import { contextOf } from '../../src/store.js'
 import type { RetentionRule } from '../../src/types/index.js'
 import { gate } from '../cluster/nodes.js'
@@ -251,7 +252,7 @@ test('only the states in memory that have an erased key are dropped for it', asy
   ])
   for (const entity of entities) await store.load(count, entity)
   const { session } = contextOf(store, 'erase')
-  for (const key of (await session.keys?.fetch(['a'])) ?? [])
+  for (const key of (await dataKeys(session)?.fetch(['a'])) ?? [])
     recentStates(contextOf(store, 'erase')).deleteWith(key)
   const names = entities.map((entity) => keyOfEntity(entity, 'count'))
   const kept = names.map(

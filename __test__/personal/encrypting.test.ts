@@ -8,6 +8,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { randomNumbers } from '../../benchmark/workload.js'
 import { type NewEvent, verifyLinks } from '../../index.js'
 import { APPEND_CALL } from '../../src/core/calls/declared.js'
+import { dataKeys } from '../../src/personal/hook.js'
 import { contextOf } from '../../src/store.js'
 import { gate } from '../cluster/nodes.js'
 import {
@@ -324,7 +325,7 @@ describe('an append', () => {
   test('that begins to wait just when an earlier one is handed over is stored before close() ends', async () => {
     for (let ticks = 0; ticks < 6; ticks++) {
       const { store, vault } = await encryptingStore()
-      const { keys: source } = contextOf(store, 'test').session
+      const source = dataKeys(contextOf(store, 'test').session)
       const provide = source?.provide.bind(source) as NonNullable<typeof source>['provide']
       const [second, held] = [gate(), gate()]
       let late: Promise<unknown> | undefined
@@ -353,7 +354,7 @@ describe('an append', () => {
   test('that is large asks a failing vault only once', async () => {
     const { store, vault } = await encryptingStore()
     await vault.close()
-    const source = contextOf(store, 'test').session.keys
+    const source = dataKeys(contextOf(store, 'test').session)
     const provide = vi.spyOn(source as NonNullable<typeof source>, 'provide')
     const events = Array.from({ length: 4000 }, (_, nth) => secretOf(`s${nth}`, 'x'.repeat(400)))
     await expect(store.append(events)).rejects.toMatchObject({ code: 'ERR_CLOSED', written: false })

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { PermanentError, type RecordedEvent } from '../../index.js'
 import { connect } from '../../src/client/index.js'
 import { revealed, savedMessage } from '../../src/consumers/encrypted-errors.js'
+import { dataKeys } from '../../src/personal/hook.js'
 import { contextOf } from '../../src/store.js'
 import { tetralog } from '../helpers/command.js'
 import { encryptingStore, keys, memoryVault, secretOf } from '../helpers/encryption.js'
@@ -101,7 +102,7 @@ test.each([
 test('a message that may be personal is not revealed if it is marked afterwards', async () => {
   const { store } = await encryptingStore()
   await store.append(secretOf('ada', ADA))
-  const own = contextOf(store, 'stats').session.keys
+  const own = dataKeys(contextOf(store, 'stats').session)
   if (own === undefined) return expect.unreachable()
   const attempt = { keys: own, erasedUpTo: own.erasedUpTo, use: 'anybody' } as const
   const saved = await savedMessage(attempt, undefined, ADA)

@@ -5,6 +5,7 @@ import { type NewEvent, Store } from '../../index.js'
 import { overloaded } from '../../src/core/errors/errors.js'
 import { DECLARE_PERSONAL } from '../../src/personal/declaring/calls.js'
 import { DeclarationRecord } from '../../src/personal/declaring/declaration-record.js'
+import { knownDeclarations } from '../../src/personal/hook.js'
 import { KeyCache } from '../../src/personal/vault/key-cache.js'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
@@ -199,7 +200,7 @@ test('a new clear field is unchecked from the commit of its version on', async (
     const isVersion = 'shipped' in request.facts
     // The new release has read the stored events by now.
     if (isVersion) await store.append(late)
-    const { declarations } = contextOf(store, 'append').queue
+    const declarations = knownDeclarations(contextOf(store, 'append').queue)
     const stop = declarations.watch(() => {
       if (isVersion) unchecked ??= declarations.history.unchecked
     })

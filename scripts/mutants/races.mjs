@@ -124,7 +124,7 @@ export const races = [
     workload: 'resets',
     mode: 'nodes',
     edits: [
-      [COMPACTION, 'await owners.eraseRequests()', ''],
+      [COMPACTION, 'await consumerOwners(context).eraseRequests()', ''],
       ['cluster/consumer-leases.ts', "request.to === 'progress'", 'false'],
       ['cluster/pull-forwarder.ts', 'await withoutDeleted(this.#session, request)', 'request'],
     ],

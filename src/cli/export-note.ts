@@ -1,5 +1,6 @@
 // Tells operators what a store would lose if they moved it with an export.
 
+import { personalData } from '../personal/hook.js'
 import { contextOf, type Store } from '../store.js'
 
 /** Returns the note for the export of a whole store, unless the store has nothing but its events. */
@@ -20,7 +21,7 @@ export async function exportNote(store: Store): Promise<string | undefined> {
     rule && 'retention rules',
     value && 'the values of store.meta',
     index && 'declared indexes',
-    session.personal?.facts.size && 'the declaration of personal data',
+    personalData(session)?.facts.size && 'the declaration of personal data',
   ].filter(Boolean)
   if (lacking.length === 0) return undefined
   return `To move this store, use 'tetralog backup', because an export lacks: ${lacking.join(', ')}`

@@ -4,6 +4,7 @@
 import type { StoreContext } from '../core/context.js'
 import { readEvents } from '../core/read/by-position.js'
 import { LogQuery } from '../core/read/query.js'
+import { personalData } from '../personal/hook.js'
 import { allSubjectPaths, namedSubject } from '../personal/read/subjects.js'
 import type { Receipt, RecordedEvent } from '../types/index.js'
 import { isProtected } from './encrypted-errors.js'
@@ -20,7 +21,8 @@ export async function* plaintextErrors(
   subjects: ReadonlySet<unknown>,
 ) {
   const isOfSubject = (event: RecordedEvent): boolean => {
-    const paths = session.personal ? allSubjectPaths(session.personal, event.fact) : []
+    const personal = personalData(session)
+    const paths = personal ? allSubjectPaths(personal, event.fact) : []
     const named = paths.map((path) => namedSubject(event, [path]))
     return [event.subject, event.entity, ...named].some((one) => subjects.has(one))
   }

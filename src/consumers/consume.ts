@@ -22,6 +22,7 @@ import { refuseInvalidFilters } from '../core/read/query.js'
 import { resolveStart } from '../core/subscribe/follower.js'
 import { followedFilters } from '../core/subscribe/options.js'
 import { ON_LEAVE, STARTS_AFRESH } from '../emmett/adapter-keys.js'
+import { dataKeys, personalData } from '../personal/hook.js'
 import type { Consumer } from '../types/index.js'
 import { refuseWrittenDue } from './due.js'
 import { EventDelivery } from './handler/delivery.js'
@@ -46,11 +47,13 @@ export async function consume(
   const name = consumerName(rawName)
   const named = context.session.toKeep(followedFilters(match, 'filter'), 'filter')
   const filters =
-    context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
+    personalData(context.session)?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const newestDelivery = new NewestDelivery(context)
   const noting = newestDelivery.noting(handlerOf<Handler>(rawHandler))
   const traced = tracedHandler(context.path, name, noting)
-  const handler = bindAsyncContext(context.session.keys ? EventDelivery.tracking(traced) : traced)
+  const handler = bindAsyncContext(
+    dataKeys(context.session) ? EventDelivery.tracking(traced) : traced,
+  )
   const given = consumerOptions(rawOptions)
   refuseWrittenDue(given.due, filters, context.session.conversions)
   const options = {

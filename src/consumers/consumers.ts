@@ -11,6 +11,7 @@ import { Listing } from '../core/read/listing.js'
 import { startOf } from '../core/subscribe/options.js'
 import { boolean, readFields } from '../core/validate/options.js'
 import { wellFormed } from '../core/validate/text.js'
+import { dataKeys } from '../personal/hook.js'
 import type { ConsumerInfo, Consumers, Parked, Unparked } from '../types/index.js'
 import {
   ACKNOWLEDGE_MISSED,
@@ -44,9 +45,10 @@ export function consumersOf(context: StoreContext): Consumers {
     return name
   }
   const readable = <T extends Pick<ConsumerInfo, 'error'>>(saved: T): Promise<T> =>
-    withReadableError(session.keys, saved)
+    withReadableError(dataKeys(session), saved)
   const withRevealedErrors = async (name: string, page: Parked[]): Promise<Parked[]> => {
-    if (session.keys !== undefined || !page.some(({ error }) => isImpersonal(error))) return page
+    if (dataKeys(session) !== undefined || !page.some(({ error }) => isImpersonal(error)))
+      return page
     const shown: string[] = []
     for (let at = 0; at < page.length; at += MAX_NAMES) {
       const errors = page.slice(at, at + MAX_NAMES).map(({ error }) => error)

@@ -9,12 +9,13 @@
 import { createHmac } from 'node:crypto'
 import { within } from '../core/loop/time.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
-import { keyOfEvent } from '../core/read/event.js'
 import { admitsFact } from '../core/read/patterns.js'
 import type { Session } from '../core/read/session.js'
 import { decryptBytes, encryptBytes } from '../personal/codec/cipher.js'
 import type { DataKey, DataKeys, ErrorKey } from '../personal/codec/envelope.js'
+import { personalData } from '../personal/hook.js'
 import { combineUses, type HandlerAttempt } from '../personal/read/key-use.js'
+import { keyOfEvent } from '../personal/read/payloads.js'
 import type { RecordedEvent } from '../types/index.js'
 
 /**
@@ -57,10 +58,11 @@ export const isProtected = (saved: string): boolean =>
  * receive personal facts, because no erasure would reach the copies in backups, restore points and journals.
  */
 export function withoutPlaintext(
-  { personal }: Session,
+  session: Session,
   filters: readonly CheckedFilter[],
   message: string,
 ): string {
+  const personal = personalData(session)
   if (personal === undefined || message === '' || isProtected(message)) return message
   const mayReceive = (fact: string) => filters.some((filter) => admitsFact(filter, fact))
   return [...personal.facts.keys()].some(mayReceive) ? KEYLESS : message

@@ -5,6 +5,7 @@ import type { StoreContext, WriterContext } from '../core/context.js'
 import { limitExceeded } from '../core/errors/errors.js'
 import { aborted } from '../core/loop/abort.js'
 import { within } from '../core/loop/time.js'
+import { dataKeys } from '../personal/hook.js'
 import { OFFER_REVEALING, type RevealingCall, type SavedErrors } from './calls.js'
 import { isImpersonal, revealed, VAULT_MS } from './encrypted-errors.js'
 import { consumerOwners } from './ownership/owners.js'
@@ -17,7 +18,7 @@ const offers = new WeakMap<StoreContext['session'], Set<RevealingCall>>()
 
 /** The program's side. The offer is repeated to each new writer, and ends when the store closes. */
 export function offerRevealing({ session, writer }: StoreContext): void {
-  const ask = ({ errors }: SavedErrors) => revealed(session.keys, errors)
+  const ask = ({ errors }: SavedErrors) => revealed(dataKeys(session), errors)
   writer.call(OFFER_REVEALING, undefined, { ask }).catch(() => {})
 }
 
@@ -38,7 +39,7 @@ export async function revealErrors(
 ): Promise<readonly string[]> {
   const { session } = context
   if (errors.length > MAX_NAMES) throw limitExceeded('errors', 'entries', MAX_NAMES, errors.length)
-  if (session.keys !== undefined) return revealed(session.keys, errors)
+  if (dataKeys(session) !== undefined) return revealed(dataKeys(session), errors)
   const open = [...(offers.get(session) ?? [])]
   if (open.length === 0)
     return (await consumerOwners(context).ask(name, 'reveal', errors))?.value ?? errors

@@ -5,6 +5,7 @@ import { fromData, isLogReplaced } from '../core/errors/error-data.js'
 import { TetralogError } from '../core/errors/errors.js'
 import { hasEndedStalledCall } from '../core/loop/stalled-calls.js'
 import type { Session } from '../core/read/session.js'
+import { dataKeys } from '../personal/hook.js'
 import { impersonalSummary } from '../personal/read/impersonal.js'
 import { isPermanent } from './handler-errors.js'
 import type { Deferral } from './run/retries.js'
@@ -63,7 +64,9 @@ export function passingErrorIn(thrown: unknown, session?: Session): TetralogErro
 const isTimeout = (error: object): boolean =>
   error instanceof DOMException && error.name === 'TimeoutError'
 
-function outageOf({ health, keys }: Session): TetralogError | undefined {
+function outageOf(session: Session): TetralogError | undefined {
+  const { health } = session
+  const keys = dataKeys(session)
   const problem = health.problem ?? keys?.vaultProblem
   if (problem === undefined) return undefined
   return timedOut(`the store or its vault was unavailable. ${problem}`)

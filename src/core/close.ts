@@ -21,7 +21,7 @@ async function closeContext(context: StoreContext): Promise<void> {
   const { access, session, queue, info, state, writer } = context
   session.health.close()
   writer.beginClosing()
-  queue.declarations.isClosing = true
+  session.hook?.beginClosing()
   // If there is nothing to wait for, nothing is awaited, so that the store refuses further calls at once.
   const ended = context.shutdown.close()
   if (ended !== undefined) await ended
@@ -50,7 +50,7 @@ async function closeContext(context: StoreContext): Promise<void> {
     // Every pending append receives an outcome, even if the store is poisoned, so this cannot hang.
     await queue.drained()
     queue.detach()
-    session.keys?.close()
+    session.hook?.close()
     context.shutdown.onClosed?.()
     // What these close is only a copy of what the journal has, so an error loses nothing.
     for (const step of context.shutdown.afterwards) await step().catch(() => {})

@@ -8,9 +8,9 @@
 // This file builds the context of a store around an engine.
 
 import { resolve } from 'node:path'
-import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
 import type { NativeStore, OnOutcomes } from './addon/binding.js'
 import { AppendQueue } from './append/append-queue.js'
+import type { PayloadChecks } from './append/payload-checks.js'
 import { Repeats } from './append/repeats.js'
 import { CallOrder } from './calls/order.js'
 import type { Writer } from './calls/writer.js'
@@ -35,8 +35,6 @@ export function assemble<Members extends Omit<StoreContext, 'order' | 'shutdown'
   queue.onRecordedAhead = (seconds) =>
     reportRecordedAhead(session.health.conditions, seconds, session.path)
   queue.reviewWith(new Repeats(session, queue.schemas))
-  session.follow(queue.declarations)
-  session.requiredFields = queue.schemas?.requiredFields
   queue.session = session
   const shutdown = new ShutdownSteps()
   const order = new CallOrder(session, queue, shutdown)
@@ -52,7 +50,7 @@ export interface OwnSettings {
   readonly readOnly: boolean
   readonly maxPayloadBytes: number
   readonly upcast: Conversion | undefined
-  readonly schemas: PayloadSchemas | undefined
+  readonly schemas: PayloadChecks | undefined
   readonly parts: readonly Part[]
   /** The handlers of the parts, by the names of their calls. */
   readonly handlers: ReadonlyMap<string, CallHandler>

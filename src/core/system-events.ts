@@ -17,3 +17,6 @@ export const isSystemEvent = (entity: string, fact: string): boolean =>
   fact === AGAIN
     ? entity.startsWith(RESERVED_PREFIX)
     : (fact === '$metadata' || fact === '$streamDeleted') && entity.startsWith('$$')
+
+/** Marks the imported copy of a redacted event. */
+export const REDACTED_TAG = '$redacted'

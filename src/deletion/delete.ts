@@ -26,6 +26,7 @@ import {
 } from '../core/validate/options.js'
 import { refreshProjections } from '../folds/projections/deletion-watch.js'
 import { refusePlaintext } from '../personal/append/admission.js'
+import { knownDeclarations, personalData } from '../personal/hook.js'
 import { refuseIfEventsMissed } from '../personal/read/encrypted-fields.js'
 import type { MixedField } from '../personal/read/mixed-fields.js'
 import { planRemoval, replayRefused, withNotes } from '../sql/projection/deletion-notes.js'
@@ -135,7 +136,7 @@ async function hide(
       ? session.onStored(matchFilters(subject, 'match'), 'match')
       : [{ entity: [{ exact: entity }] }]
   const mixed: MixedField[] = []
-  const filters = session.personal?.blind(given, 'match', mixed) ?? given
+  const filters = personalData(session)?.blind(given, 'match', mixed) ?? given
   const packing = queue.pack(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
@@ -162,7 +163,7 @@ async function hide(
     const window = only === undefined ? whole : { from: only, asOf: only }
     const members =
       parts.members && (await storedMembers(session, filters, parts.members, { ...window, signal }))
-    if (session.personal !== undefined)
+    if (personalData(session) !== undefined)
       await checkRedaction(session, filters, { ...parts, members }, { ...window, signal })
     const selected = entity === undefined ? (resolved ?? (await resolve(asOf))) : filters
     const spec =
@@ -244,7 +245,7 @@ export async function deleteHere(
   const dryRun = append === null
   const stored = isRepeated ? await addon.decision(id, false) : null
   signal?.throwIfAborted()
-  const { history } = context.queue.declarations
+  const { history } = knownDeclarations(context.queue)
   if (stored === null && !dryRun) refusePlaintext(append, history, addon)
   if (stored === null && !dryRun && !partial && addon.hasExpired)
     refuseLosses(await dryRunHere(context, removal, { signal }))
@@ -283,7 +284,7 @@ export async function deleteHere(
     return partialTables.length === 0 ? deleted : { ...deleted, partialTables }
   } finally {
     offAbort(signal, stop)
-    if (history !== context.queue.declarations.history) addon.noteUnverified()
+    if (history !== knownDeclarations(context.queue).history) addon.noteUnverified()
   }
 }
 

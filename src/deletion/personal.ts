@@ -1,14 +1,16 @@
 // Adapts deletions and redactions to facts that are declared as personal. The calling process does this, because the
 // writer has no keys.
 
+import { JSON_ENVELOPE_TYPE } from '../core/codec/envelope-type.js'
 import { isRecord } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import { LogQuery } from '../core/read/query.js'
 import type { Session } from '../core/read/session.js'
 import type { Window } from '../core/read/window.js'
-import { ENVELOPE_MEMBER, JSON_ENVELOPE_TYPE } from '../personal/codec/envelope.js'
+import { ENVELOPE_MEMBER } from '../personal/codec/envelope.js'
 import { isIndexTag } from '../personal/codec/index-tags.js'
+import { dataKeys, personalData } from '../personal/hook.js'
 import { type DeclaredFact, namesOf } from '../personal/read/declarations.js'
 import { hasClearField } from '../personal/read/subjects.js'
 import type { RecordedEvent } from '../types/index.js'
@@ -24,7 +26,7 @@ export async function withoutSearches(
   filters: readonly CheckedFilter[],
   window: Pick<Window, 'asOf' | 'signal'>,
 ): Promise<readonly CheckedFilter[]> {
-  const { personal } = session
+  const personal = personalData(session)
   const searches = filters.filter((filter) => personal?.hasSearch([filter]))
   if (searches.length === 0) return filters
   const found = new LogQuery(session, searches, { ...window, decrypt: false }, true)
@@ -47,7 +49,7 @@ export async function checkRedaction(
   { members: paths, tags, content }: Pick<Removal, 'members' | 'tags' | 'content'>,
   window: Pick<Window, 'from' | 'asOf' | 'signal'>,
 ): Promise<void> {
-  const { personal } = session
+  const personal = personalData(session)
   if (personal === undefined || paths === null || content || paths.includes(ENVELOPE_MEMBER)) return
   const members = fieldsOf(paths)
   if (members.length === 0 && tags !== true && !tags?.some(isIndexTag)) return
@@ -58,7 +60,7 @@ export async function checkRedaction(
     if (declared?.formerly !== undefined) refuseOtherNames(event, declared, members)
     if (subject === undefined || erased) continue
     // Without keys, an erased event looks like any other.
-    const lacksKeys = session.keys === undefined && !personal.own.has(fact)
+    const lacksKeys = dataKeys(session) === undefined && !personal.own.has(fact)
     if (declared !== undefined && !lacksKeys && event.tags.some(isLost)) {
       const problem = `would remove the tags by which the event at position ${position} is searched: list the other tags, or erase its subject first`
       throw invalidArgument('options.tags', problem)

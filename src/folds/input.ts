@@ -22,7 +22,9 @@ import type { Window } from '../core/read/window.js'
 import { writtenFilters } from '../core/read/written-filters.js'
 import { followedFilters } from '../core/subscribe/options.js'
 import { entityName } from '../core/validate/entity-name.js'
+import { dataKeys, personalData } from '../personal/hook.js'
 import type { SkippedEvents } from '../personal/read/skipped-events.js'
+import { fieldChecks } from '../schemas/payloads/payload-schemas.js'
 import type { RequiredFields } from '../schemas/payloads/required-fields.js'
 import type {
   AppendCondition,
@@ -149,18 +151,20 @@ abstract class Input<E extends EventType> {
 
   constructor(context: StoreContext, { facts, decrypt }: InputOptions) {
     this.facts = facts
-    this.hasPlaintext = context.session.keys !== undefined && decrypt !== false
+    this.hasPlaintext = dataKeys(context.session) !== undefined && decrypt !== false
     this.context = context
     this.#decrypt = decrypt
   }
 
   get requiredFields(): RequiredFields | undefined {
-    return this.context.session.requiredFields
+    return fieldChecks(this.context)
   }
 
   cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>> {
     const window = { signal, decrypt: this.#decrypt }
-    return new Cursor(eventRequest<E>(this.context.session, window, spec, this.filters))
+    const { session } = this.context
+    const select = this.filters && session.hook?.filters?.selectionFor(this.filters)
+    return new Cursor(eventRequest<E>(session, window, spec, select))
   }
 }
 
@@ -414,7 +418,7 @@ export function matchInputOf<E extends EventType>(
   inputOptions: InputOptions,
 ): MatchInput<E> {
   const input = new MatchInput<E>(context, given, inputOptions)
-  const { personal } = context.session
+  const personal = personalData(context.session)
   const stored = context.session.toKeep(input.filters, 'over')
   const filters = personal?.blind(stored, 'over', 'waits') ?? stored
   if (inputOptions.decrypt === false && personal?.hasSearch(filters)) {

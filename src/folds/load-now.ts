@@ -1,6 +1,7 @@
 // Loads the state of an entity with a short history in one synchronous step.
 import type { StoreContext } from '../core/context.js'
 import { streamNow } from '../core/read/single-events.js'
+import { dataKeys } from '../personal/hook.js'
 import type { EventType, Fold } from '../types/index.js'
 import { applyEvents, initialOf } from './fold.js'
 import { type FoldInput, neededOf } from './input.js'
@@ -22,7 +23,8 @@ export function loadNow<S, E extends EventType>(
 ): LoadedState<S> | undefined {
   const { session } = context
   const { entity } = input
-  if (entity === undefined || session.keys !== undefined || fold.decrypt === false) return undefined
+  if (entity === undefined || dataKeys(session) !== undefined || fold.decrypt === false)
+    return undefined
   const key = fold.name === undefined ? undefined : input.stateKey(fold.name)
   if (key && ((kept?.events ?? 0) >= RECENT_EVENTS || context.state.snapshotNow(key) !== undefined))
     return undefined

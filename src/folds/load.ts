@@ -15,6 +15,7 @@ import { continued, isStream } from '../core/read/spec.js'
 import { checkWindow, type Window } from '../core/read/window.js'
 import { boolean, readFields } from '../core/validate/options.js'
 import type { FindHidden } from '../emmett/adapter-keys.js'
+import { knownDeclarations } from '../personal/hook.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../types/index.js'
 import { contention } from './commands/contention.js'
 import type { SharedLock } from './commands/shared-lock.js'
@@ -110,7 +111,7 @@ export async function loadState<S, E extends EventType>(
   partial: boolean,
   command?: CommandLoad,
 ): Promise<LoadedState<S>> {
-  const { declarations } = context.queue
+  const declarations = knownDeclarations(context.queue)
   if (
     input instanceof MatchInput &&
     !input.isProjection &&

@@ -12,6 +12,7 @@ import { perStore } from '../core/context.js'
 import { isRecord } from '../core/errors/describe.js'
 import { invalidArgument, keyError } from '../core/errors/errors.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
+import { dataKeys } from '../personal/hook.js'
 import { READ_BINDING } from '../personal/vault/calls.js'
 import { backUp } from '../transfer/backup.js'
 import type { CheckedBackup } from '../transfer/options.js'
@@ -107,7 +108,7 @@ export async function withDefaultVault<T>(
   const { path, session } = store
   const own = defaultVault(store)
   if (own !== undefined) return await work(own)
-  if (path === undefined || session.keys !== undefined) return undefined
+  if (path === undefined || dataKeys(session) !== undefined) return undefined
   if (!(await usesDefaultVault(store))) return undefined
   const refusal = () =>
     invalidArgument(

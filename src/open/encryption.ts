@@ -19,6 +19,7 @@ import { checkSecret, keyRing, readSecret } from '../core/validate/secrets.js'
 import { suggest } from '../core/validate/suggestion.js'
 import { recentStates } from '../folds/recent-states.js'
 import { recordOwnDeclaration } from '../personal/declaring/declaring.js'
+import { knownDeclarations, personalData, personalHook } from '../personal/hook.js'
 import type { DeclarationHistory } from '../personal/read/declaration-history.js'
 import {
   checkClearFacts,
@@ -34,6 +35,7 @@ import { inVault, refuseOwnVault, Vault } from '../personal/vault/vault.js'
 import { refuseLessDurable, type Survival, survivalOf } from '../personal/vault/vault-durability.js'
 import { sharedOptions } from '../remote/shared/options.js'
 import type { PayloadSchemas } from '../schemas/payloads/payload-schemas.js'
+import { programSchemas } from '../schemas/payloads/payload-schemas.js'
 
 const ARGUMENT = 'options.encryption'
 const KEYS = ['keys', 'vault', 'personal', 'clear', 'vaultIsBackedUp'] as const
@@ -202,26 +204,24 @@ async function attachVault(
   refuseOwnVault(store, vault)
   const declared: Declarations = given ?? new Map()
   const { session, queue } = store
-  const { declarations } = queue
-  const verified = verifiedFacts(declared, queue.schemas, declarations.history)
+  const declarations = knownDeclarations(queue)
+  const verified = verifiedFacts(declared, programSchemas(queue), declarations.history)
   bucketDurability(store).vault = bucketDurability(vault.store)
   if (bucketDurability(store).level === 'default' && store.access.permission !== 'read')
     bucketDurability(store).refuseIfUnavailable()
   const gate = new VaultGate(store, vault)
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))
   const search = new BlindIndexSearch(store, keys)
-  session.keys = keys
   declarations.setOwn(declared, clear, search)
-  queue.encryptWith({
-    keys,
+  personalHook(session).useKeys(keys, {
     isVerified: (fact) => verified.has(fact),
-    isLimited: store.access.isLimited === true,
+    isLimited: store.access.isLimited,
   })
   keys.onErased((key) => recentStates(store).deleteWith(key))
   await gate.verify()
   if (sharedOptions(store) !== undefined) offerRevealing(store)
   const loadIndexKey = async (): Promise<void> => {
-    const facts = [...(session.personal?.facts.values() ?? [])]
+    const facts = [...(personalData(session)?.facts.values() ?? [])]
     if (facts.some(({ searchable }) => searchable.length > 0)) await search.loadKey()
   }
   // If this fails, the first call that needs the key reports it, and loads it again.

@@ -1,13 +1,16 @@
 // Keeps personal data erasable. Events cannot be removed from every backup and export, so such data is encrypted with one
 // key for each subject, and erased by destroying that key. The keys are in a second store (vault/). A store records which
-// facts are personal (declaring/), and `erase()` proves that nothing readable is left (erasure/).
+// facts are personal (declaring/), and `erase()` proves that nothing readable is left (erasure/). Appends and reads
+// meet all this only through hook.ts.
 //
 // What must stay true: no writer stores plaintext in a personal fact, even if it has no keys, and nothing that was
 // decrypted is saved in the clear. See docs/internals/encryption.md.
 
+import type { StoreContext } from '../core/context.js'
 import type { Part } from '../core/part.js'
 import { handle, handleOnce } from '../core/part.js'
 import { aroundUndeletion } from '../deletion/delete.js'
+import { programSchemas } from '../schemas/payloads/payload-schemas.js'
 import * as declaring from './declaring/calls.js'
 import { copyRecorderOf } from './declaring/copy-recorder.js'
 import { declarationRecord } from './declaring/declaration-record.js'
@@ -20,9 +23,18 @@ import {
   noteOutcomeHere,
 } from './erasure/incomplete-erasures.js'
 import * as leftovers from './erasure/leftovers.js'
+import { knownDeclarations, PersonalHook } from './hook.js'
 import { LIMITED_HANDLERS } from './limited-tokens.js'
+import { KnownDeclarations } from './read/known-declarations.js'
 import { bindVault, readBinding, replaceBinding } from './vault/binding-record.js'
 import * as vault from './vault/calls.js'
+
+function installHook(context: StoreContext, declarations: KnownDeclarations): void {
+  const { session, queue } = context
+  const hook = new PersonalHook(context, declarations, copyRecorderOf(context, declarations))
+  session.useHook(hook)
+  queue.useHook(hook)
+}
 
 export const PERSONAL: Part = {
   handlers: [
@@ -63,8 +75,18 @@ export const PERSONAL: Part = {
   ],
   limitedHandlers: LIMITED_HANDLERS,
   attach(context) {
-    context.queue.copyRecorder = copyRecorderOf(context, context.access.isLimited)
+    // A limited token's store follows the declarations of the whole one.
+    if (context.access.limits !== undefined) return
+    const { session, queue } = context
+    const declarations = new KnownDeclarations()
+    const { conversions } = session
+    // This listener is the first, so that the others see the new conversions.
+    declarations.watch(() => conversions.setStored(declarations.history.conversions))
+    const schemas = programSchemas(queue)
+    if (schemas !== undefined) schemas.declarations = declarations
+    installHook(context, declarations)
   },
+  attachLimited: (context, { whole }) => installHook(context, knownDeclarations(whole.session)),
   attachWriter(context) {
     const { undeletions } = declarationRecord(context)
     aroundUndeletion.set(context, (undelete) => undeletions.run(undelete))

@@ -8,6 +8,7 @@ import type { Finding } from '../core/health/conditions.js'
 import { now, timeoutSignal } from '../core/loop/platform.js'
 import { LogQuery } from '../core/read/query.js'
 import { withoutSystemEvents } from '../core/read/system-events.js'
+import { dataKeys } from '../personal/hook.js'
 import { vaultSessionOf } from '../personal/vault/key-cache.js'
 import { outdatedTables } from '../sql/projection/outdated.js'
 import type { ConsumerInfo, Problem, ProblemCode } from '../types/index.js'
@@ -45,7 +46,7 @@ export async function consumerProblems(
     const infos = await context.writer.call(GET_CONSUMERS, names)
     // A server may lack the keys that this process has.
     const errors = await revealed(
-      context.session.keys,
+      dataKeys(context.session),
       infos.map((info) => info?.error ?? ''),
     )
     for (const [nth, { value }] of page.entries()) {

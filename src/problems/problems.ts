@@ -11,6 +11,7 @@ import { type Condition, type Finding, thisProcess } from '../core/health/condit
 import { within } from '../core/loop/time.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
 import { readHead } from '../core/read/single-events.js'
+import { dataKeys, knownDeclarations } from '../personal/hook.js'
 import { KeyCache } from '../personal/vault/key-cache.js'
 import { uploadStatsOf } from '../stats/stats.js'
 import type { BucketStats, Problem } from '../types/index.js'
@@ -46,7 +47,7 @@ export async function listProblems(
 ): Promise<Problem[]> {
   const { session } = context
   session.refuseIfClosed()
-  const lacksVault = askVault === undefined && !(session.keys instanceof KeyCache)
+  const lacksVault = askVault === undefined && !(dataKeys(session) instanceof KeyCache)
   const [{ problems, conditions = [], isBoundToVault, ofVault = [NO_VAULT] }, ofProcess] =
     await Promise.all([
       context.access.isLimited
@@ -89,7 +90,8 @@ export async function processProblems(
   context: StoreContext,
   askVault?: AskVault,
 ): Promise<Problem[]> {
-  const { keys, health } = context.session
+  const { health } = context.session
+  const keys = dataKeys(context.session)
   const gate = keys instanceof KeyCache ? keys.gate : undefined
   if (context.access.limits === undefined && health.checks?.isStopped === false)
     gate?.store.session.health.conditions.leaveLogToStore()
@@ -119,7 +121,8 @@ async function verifyKeys(gate: KeyCache['gate']): Promise<void> {
   })
 }
 
-function overdueChecksOf({ queue: { declarations } }: StoreContext): Problem[] {
+function overdueChecksOf({ session }: StoreContext): Problem[] {
+  const declarations = knownDeclarations(session)
   if (!declarations.isCheckOverdue) return []
   return declarations.history.unchecked.map(([fact, field]) => ({
     code: 'TASK_FAILING',

@@ -7,6 +7,7 @@ import { invalidArgument } from '../core/errors/errors.js'
 import { clearInterval, setInterval, type Weak, weakRef } from '../core/loop/platform.js'
 import { NOTE_CHECKED_SCHEMAS, SET_SCHEMA_FACTS } from './calls.js'
 import { fingerprintOf } from './fingerprint.js'
+import { programSchemas } from './payloads/payload-schemas.js'
 import { readCheckedSchemas, readSchemaFacts } from './records.js'
 import { checkSampledEvents } from './sampled-events.js'
 import { keepTrying } from './start-record.js'
@@ -20,18 +21,14 @@ const writesFiles = ({ path, info }: StoreContext): boolean => path !== undefine
 /** Refuses a program that lacks the store's schemas, or whose schemas do not fit its oldest and newest events. */
 export async function admitProgram(store: StoreContext): Promise<void> {
   const { access, session, queue, path, info, writer } = store
-  const { schemas } = queue
+  const schemas = programSchemas(queue)
   if (schemas === undefined) return refuseUnvalidated(store)
   // A process that cannot record the check could not tell a restart from a deployment.
-  if (
-    !store.access.maySaveState ||
-    info.readOnly ||
-    (path === undefined && access.mode !== 'connected')
-  )
+  if (!access.maySaveState || info.readOnly || (path === undefined && access.mode !== 'connected'))
     return
   const fingerprint = fingerprintOf(schemas.given, session.upcast)
   const isChecked = (await readCheckedSchemas(store))?.includes(fingerprint) ?? true
-  if (!isChecked) await checkSampledEvents(session, schemas.facts)
+  if (!isChecked) await checkSampledEvents(session, schemas)
   await Promise.all([
     recordSchemaFacts(store),
     isChecked ||
@@ -44,7 +41,7 @@ export async function recordSchemaFacts(store: StoreContext): Promise<void> {
   if (!writesFiles(store)) return
   await keepTrying(store, UNRECORDED, async () => {
     const recorded = await readSchemaFacts(store)
-    const facts = [...new Set([...recorded, ...(store.queue.schemas?.facts ?? [])])]
+    const facts = [...new Set([...recorded, ...(programSchemas(store.queue)?.facts ?? [])])]
     if (facts.length > recorded.length) await store.writer.call(SET_SCHEMA_FACTS, facts)
   })
 }

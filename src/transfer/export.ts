@@ -1,5 +1,6 @@
 // Implements `store.export()`, which writes events to a file or stream.
 
+import { encryptionMissing } from '../core/codec/envelope-type.js'
 import type { StoreContext } from '../core/context.js'
 import { coded } from '../core/errors/errors.js'
 import { unlessAborted } from '../core/loop/abort.js'
@@ -7,7 +8,7 @@ import { resultBudget } from '../core/loop/turn-budget.js'
 import { countMissed } from '../core/read/missed.js'
 import { LogQuery } from '../core/read/query.js'
 import { currentHead } from '../core/read/single-events.js'
-import { encryptionMissing } from '../personal/codec/envelope.js'
+import { dataKeys, personalData } from '../personal/hook.js'
 import { isUndecryptable } from '../personal/read/undecryptable.js'
 import type { RecordedEvent, Transferred } from '../types/index.js'
 import { FORMATS } from './formats.js'
@@ -31,7 +32,8 @@ export async function exportEvents(
 ): Promise<Transferred> {
   signal?.throwIfAborted()
   const { session } = store
-  const { keys, personal } = session
+  const keys = dataKeys(session)
+  const personal = personalData(session)
   if (subject !== undefined && keys === undefined)
     throw encryptionMissing('options.subject', subject)
   const head = upTo ?? (await unlessAborted(currentHead(session), signal))

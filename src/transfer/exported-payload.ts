@@ -1,13 +1,13 @@
 // Prepares an event from an export for the store's schemas. It is stored unchanged, so one in an old shape is validated as
 // the program will read it.
 
+import { ExportedPayload } from '../core/append/payload-checks.js'
 import { isRawJson } from '../core/codec/json.js'
 import type { StoreContext } from '../core/context.js'
 import { dateNow, parseJson } from '../core/loop/platform.js'
 import { nsOfClock } from '../core/validate/clock.js'
 import { syncResult } from '../core/validate/options.js'
 import { NS_PER_MS } from '../core/validate/time.js'
-import { ExportedPayload } from '../schemas/payloads/payload-schemas.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
 import type { ImportedEvent } from './format.js'
 

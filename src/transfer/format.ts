@@ -1,6 +1,7 @@
 // The interface of the export formats, and the code that they share.
 
 import { isUtf8 } from 'node:buffer'
+import { JSON_ENVELOPE_TYPE } from '../core/codec/envelope-type.js'
 import { InputError } from '../core/codec/input-error.js'
 import { JsonText } from '../core/codec/json.js'
 import { isJson, isTooDeep } from '../core/codec/json-scanner.js'
@@ -11,12 +12,12 @@ import { describe } from '../core/errors/describe.js'
 import { MAX_BYTES_OF } from '../core/limits.js'
 import { parseJson, stringifyJson } from '../core/loop/platform.js'
 import type { StoredFields } from '../core/read/event.js'
+import { REDACTED_TAG } from '../core/system-events.js'
 import { isUint8 } from '../core/validate/bytes.js'
 import { clockBytes, clockOfNs, isDateValue, MAX_NS } from '../core/validate/clock.js'
 import type { Fields } from '../core/validate/options.js'
 import { readTime, type TextTime } from '../core/validate/time.js'
-import { JSON_ENVELOPE_TYPE, splitJson } from '../personal/codec/envelope.js'
-import { REDACTED_TAG } from '../personal/codec/index-tags.js'
+import { splitJson } from '../personal/codec/envelope.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
 import { inOneLine } from './json-text.js'
 

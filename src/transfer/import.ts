@@ -25,6 +25,7 @@ import { resultBudget } from '../core/loop/turn-budget.js'
 import { isStoredEvent } from '../core/read/event.js'
 import { readHead } from '../core/read/single-events.js'
 import { isUint8 } from '../core/validate/bytes.js'
+import { dataKeys, personalData } from '../personal/hook.js'
 import type { RecordedEvent, Transferred } from '../types/index.js'
 import { EventText, LocatedInputError } from './event-texts.js'
 import type { ImportedEvent } from './format.js'
@@ -91,7 +92,8 @@ async function importUntil(
       for (const event of value) {
         signal.throwIfAborted()
         const incoming = read(event)
-        const { personal, keys } = store.session
+        const personal = personalData(store.session)
+        const keys = dataKeys(store.session)
         const isDeclared = personal?.facts.has(incoming.event.fact)
         await importer.add(
           personal && isDeclared

@@ -1,9 +1,9 @@
 // Prepares imported events whose facts are declared as personal. The append encrypts them, as it does any others.
 
+import { isEnvelopeType } from '../core/codec/envelope-type.js'
 import { uuidFrom } from '../core/codec/uuid.js'
 import { NOTHING_PERSONAL } from '../personal/append/encrypted-event.js'
 import { hasNothingPersonal } from '../personal/append/raw-envelopes.js'
-import { isEnvelopeType } from '../personal/codec/envelope.js'
 import type { DeclaredFact } from '../personal/read/declarations.js'
 import type { PersonalData } from '../personal/read/personal-data.js'
 import type { ImportedEvent } from './format.js'

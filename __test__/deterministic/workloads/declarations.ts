@@ -1,6 +1,7 @@
 // Processes with different declarations of personal data, or none, append, search, fail and erase. Each start may bring
 // another version of the program.
 import { type Erased, PermanentError, type RecordedEvent, type Store } from '../../../index.js'
+import { knownDeclarations } from '../../../src/personal/hook.js'
 import { contextOf } from '../../../src/store.js'
 import type { Machine, Mode } from '../machines.js'
 import { chance, pick } from '../random.js'
@@ -35,7 +36,7 @@ const isRefusal = ({ code, reason, message = '' }: Failure): boolean =>
   (code === 'ERR_KEY' && reason === 'erased') ||
   /hold personal data|not told to keep|has the field 'phone' in the clear/.test(message)
 const isRecorded = (store: Store): boolean =>
-  contextOf(store, 'test').queue.declarations.history.stored !== undefined
+  knownDeclarations(contextOf(store, 'test').queue).history.stored !== undefined
 
 const ordersOf = (store: Store, customer: string): Promise<RecordedEvent[]> =>
   store.query({ fact: 'placed', payload: { customer } }).toArray()

@@ -9,14 +9,17 @@ import { invalidArgument, TetralogError } from '../../core/errors/errors.js'
 import { DECRYPTS } from '../../core/health/warnings.js'
 import { stringifyJson } from '../../core/loop/platform.js'
 import { isThenable } from '../../core/loop/thenable.js'
-import { asStored, keyOfEvent } from '../../core/read/event.js'
+import { asStored } from '../../core/read/event.js'
 import { formatForInspect, type InspectArguments } from '../../core/read/inspection.js'
 import { readHead } from '../../core/read/single-events.js'
 import { refuseExtraArguments } from '../../core/validate/arity.js'
 import { refuseUnknownKeys } from '../../core/validate/options.js'
 import { execute } from '../../folds/commands/execute.js'
 import { asEffects } from '../../lineage/members.js'
+import { dataKeys } from '../../personal/hook.js'
 import { HandlerAttempt } from '../../personal/read/key-use.js'
+import { keyOfEvent } from '../../personal/read/payloads.js'
+import { fieldChecks } from '../../schemas/payloads/payload-schemas.js'
 import type { Delivery, Execute, RecordedEvent } from '../../types/index.js'
 import { type StepOwner, withStepKey } from '../step-keys.js'
 import { appendStep, type FailedUpTo } from './step-appends.js'
@@ -38,10 +41,13 @@ export function currentDelivery(): EventDelivery | undefined {
 }
 
 /** Starts to track an attempt at an event, if the store has encryption. */
-export const trackAttempt = (
-  { session: { keys } }: DeliveryOwner['context'],
+export function trackAttempt(
+  { session }: DeliveryOwner['context'],
   event: RecordedEvent,
-): HandlerAttempt | undefined => keys && new HandlerAttempt(keys, keyOfEvent(event))
+): HandlerAttempt | undefined {
+  const keys = dataKeys(session)
+  return keys && new HandlerAttempt(keys, keyOfEvent(event))
+}
 
 export class EventDelivery implements Delivery {
   readonly attempt: number
@@ -124,7 +130,7 @@ export class EventDelivery implements Delivery {
   handTo(handler: Handler, tracked: HandlerAttempt | undefined): unknown {
     this.#tracked = tracked
     const event = asStored(this.#event)
-    this.#origin.context.session.requiredFields?.admit(event)
+    fieldChecks(this.#origin.context)?.admit(event)
     const before = current
     current = this
     try {

@@ -8,14 +8,16 @@ import { KeepAlive } from '../../core/loop/alive.js'
 import { now, pid } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
 import { readEvents } from '../../core/read/by-position.js'
-import { keyOfEvent } from '../../core/read/event.js'
 import { refuseInvalidFilters } from '../../core/read/query.js'
 import { readHead } from '../../core/read/single-events.js'
 import type { ShutdownSteps } from '../../core/shutdown-steps.js'
 import { followedFilters } from '../../core/subscribe/options.js'
 import { optionalSignal, readFields } from '../../core/validate/options.js'
 import type { DataKeys } from '../../personal/codec/envelope.js'
+import { dataKeys, personalData } from '../../personal/hook.js'
 import { allUses, combineUses, type KeyUse } from '../../personal/read/key-use.js'
+import { keyOfEvent } from '../../personal/read/payloads.js'
+import { fieldChecks } from '../../schemas/payloads/payload-schemas.js'
 import type { Lease, RecordedEvent, SettleResult } from '../../types/index.js'
 import { refuseWrittenDue } from '../due.js'
 import { savedMessage, WITHHELD } from '../encrypted-errors.js'
@@ -48,7 +50,7 @@ export async function createConsumer(
   const name = consumerName(rawName)
   const named = session.toKeep(followedFilters(match, 'filter'), 'filter')
   const filters =
-    context.session.personal?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
+    personalData(context.session)?.forWriter(named, 'filter', 'a consumer', 'waits') ?? named
   const options = pullOptions(rawOptions)
   refuseWrittenDue(options.due, filters, session.conversions)
   session.refuseIfClosed()
@@ -134,7 +136,7 @@ export function noteReceived(
   grants: Iterable<Grant>,
   isHandledHere: boolean,
 ): void {
-  const { keys } = context.session
+  const keys = dataKeys(context.session)
   if (keys === undefined) return
   const reception = { erasedUpTo: keys.erasedUpTo, uses: isHandledHere ? allUses.count : undefined }
   for (const [position] of grants) receptionsOf(context).add(name, position, reception)
@@ -159,10 +161,12 @@ async function leasesOf(
 
 /** Defers the events that lack a required field, and removes them from the map. Returns whether there were any. */
 async function deferIncomplete(
-  { session: { requiredFields }, writer }: StoreContext,
+  context: StoreContext,
   name: string,
   events: Map<Grant, RecordedEvent>,
 ): Promise<boolean> {
+  const { writer } = context
+  const requiredFields = fieldChecks(context)
   if (requiredFields === undefined) return false
   const entries: SettlementEntry[] = []
   for (const [grant, event] of events) {
@@ -263,12 +267,12 @@ export async function settleEvents(
   settlement: unknown,
 ): Promise<SettleResult<number | string>> {
   const name = consumerName(rawName)
-  const entries = entriesOf(name, settlement, context.session.keys !== undefined)
+  const entries = entriesOf(name, settlement, dataKeys(context.session) !== undefined)
   context.session.refuseIfClosed()
   const send = (sent: readonly SettlementEntry[]) =>
     settleAfterWrites(context, { name, entries: sent })
   const given = [...entries.values()]
-  const { keys } = context.session
+  const keys = dataKeys(context.session)
   const mayQuote = keys && given.some(({ error }) => error !== undefined)
   const settling = mayQuote ? withSavedMessages(context, keys, name, given).then(send) : send(given)
   const { results } = await beforeClosing(context.shutdown, settling)

@@ -14,6 +14,7 @@ import { publishChange } from '../../core/health/telemetry.js'
 import { within } from '../../core/loop/time.js'
 import { Waiters } from '../../core/loop/waiters.js'
 import { syncStore } from '../../core/sync.js'
+import { dataKeys } from '../../personal/hook.js'
 import { revealed } from '../encrypted-errors.js'
 import { CLOSING_MS } from '../options.js'
 import type { ConsumerRequest, OwnerReply, RunningConsumerCalls } from '../ownership/protocol.js'
@@ -204,7 +205,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   }
 
   reveal(errors: readonly string[]): Promise<readonly string[]> {
-    return revealed(this.state.context.session.keys, errors)
+    return revealed(dataKeys(this.state.context.session), errors)
   }
 
   passDeleted(key?: string): Promise<void> {

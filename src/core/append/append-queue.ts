@@ -8,11 +8,6 @@
 // an earlier call, such as a deletion. `OutdatedAppends` resends those that a new declaration of personal data has
 // outdated. See docs/internals/append.md.
 
-import type { CopyRecorder } from '../../personal/append/copied-envelopes.js'
-import type { Encryption } from '../../personal/append/envelope-packer.js'
-import { renewAppends } from '../../personal/append/renewal.js'
-import { KnownDeclarations } from '../../personal/read/known-declarations.js'
-import type { PayloadSchemas } from '../../schemas/payloads/payload-schemas.js'
 import type { AppendTrace, NewEvent, Receipt } from '../../types/index.js'
 import {
   appendAborted,
@@ -26,6 +21,7 @@ import { channels, traced, tracedSync } from '../health/telemetry.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { nextTick, now, perProcess, queueMicrotask, type Weak, weakRef } from '../loop/platform.js'
 import { noteAbortedWait } from '../loop/stalled-calls.js'
+import type { PayloadHook } from '../payload-hook.js'
 import type { Session } from '../read/session.js'
 import type { WakeUps } from '../read/wake-ups.js'
 import { isSystemEvent } from '../system-events.js'
@@ -38,6 +34,7 @@ import { type Barrier, HeldAppends } from './held-appends.js'
 import { OutdatedAppends } from './outdated-appends.js'
 import { isAtOrAfter, sequencesOf, withdrawFrom } from './packed.js'
 import { PausedAppends } from './paused-appends.js'
+import type { PayloadChecks } from './payload-checks.js'
 import { PendingAppend, PendingAppends } from './pending-appends.js'
 import type { CommandAppend, ReadBack } from './read-back.js'
 import { Outcomes } from './receipt.js'
@@ -61,8 +58,9 @@ const pendingQueues = perProcess(() => new Set<AppendQueue>())
 export class AppendQueue {
   readonly maxPayloadBytes: number
   readonly #path: string | undefined
-  readonly schemas: PayloadSchemas | undefined
-  readonly declarations: KnownDeclarations
+  readonly schemas: PayloadChecks | undefined
+  /** Set with `useHook()`. */
+  hook: PayloadHook | undefined
   /** Keyed by the append's sequence number. The caller of `append()` removes its own entry. */
   readonly readBacks = new Map<number, ReadBack>()
   /**
@@ -72,13 +70,11 @@ export class AppendQueue {
   /** Set on a node whose journal can commit an entry together with a program's rows. */
   transactions: AppendTransactions | undefined
   needs: ConditionNeeds | undefined
-  copyRecorder: CopyRecorder | undefined
   onRecordedAhead: ((seconds: number) => void) | undefined
   /** Appends need its conversions, for their conditions and retries. */
   session: Session | undefined
   /** Has a refusal once another process has recorded schemas that this one lacks. The queues of a server share it. */
   unvalidated: { refusal?: (() => Error) | undefined } = {}
-  #encryption: Encryption | undefined
   #submission: Submission
   #target: HeldAppends | undefined
   #outdated: OutdatedAppends | undefined
@@ -178,15 +174,8 @@ export class AppendQueue {
   }
 
   /** `path` is the store's directory, if it is on disk. */
-  constructor(
-    maxPayloadBytes: number,
-    path?: string,
-    schemas?: PayloadSchemas,
-    declarations = new KnownDeclarations(),
-  ) {
+  constructor(maxPayloadBytes: number, path?: string, schemas?: PayloadChecks) {
     this.#path = path
-    this.declarations = declarations
-    if (schemas !== undefined) schemas.declarations = declarations
     this.schemas = schemas
     this.maxPayloadBytes = Number.isNaN(maxPayloadBytes)
       ? DEFAULT_MAX_PAYLOAD_BYTES
@@ -195,24 +184,19 @@ export class AppendQueue {
   }
 
   #newSubmission(): Submission {
-    return new Submission(
-      this.maxPayloadBytes,
-      this.schemas,
-      this.declarations,
-      this.#encryption,
-      this,
-    )
+    return new Submission(this.maxPayloadBytes, this)
   }
 
-  /** Enables encryption. It must be called before the first append. */
-  encryptWith(encryption: Encryption): void {
-    this.#encryption = encryption
+  /** Call this before the first append, and again if the hook gets its keys. */
+  useHook(hook: PayloadHook): void {
+    this.hook = hook
+    this.#submission.packer.release()
     this.#submission = this.#newSubmission()
   }
 
   /** Whether pending appends may still need the session, to read the store, or to record its vault or copied envelopes. */
   get needsSession(): boolean {
-    return this.#encryption === undefined ? this.#paused.hasIncomplete : !this.#paused.isIdle
+    return this.hook?.hasKeys ? !this.#paused.isIdle : this.#paused.hasIncomplete
   }
 
   reviewWith(repeats: Repeats): void {
@@ -226,7 +210,7 @@ export class AppendQueue {
   endReviews(): Promise<void> | undefined {
     const { repeats, hasSent } = this.#appends
     const mayGetSent = !this.#paused.isIdle && this.#submission.keepsEvents
-    const mayBeResent = this.declarations.hasMarks && this.size > 0
+    const mayBeResent = this.hook?.hasMarks === true && this.size > 0
     if (repeats === undefined || (repeats.isIdle && !hasSent && !mayGetSent && !mayBeResent))
       return undefined
     this.#isClosing = true
@@ -237,14 +221,11 @@ export class AppendQueue {
   /** `wakeUps` is notified whenever events may have been published. */
   attach(native: AppendTarget, wakeUps?: WakeUps): void {
     this.#outdated = new OutdatedAppends(native, {
-      hasMarks: () => this.declarations.hasMarks,
-      renew: (appends) => {
+      hasMarks: () => this.hook?.hasMarks === true,
+      renew: async (appends) => {
         const owners = this.#appends.bySequence()
         const ownerOf = (packed: Uint8Array) => owners.get(sequencesOf(packed)[0] as number) ?? {}
-        return renewAppends(
-          this,
-          appends.map((packed) => [packed, ownerOf(packed)]),
-        )
+        await this.hook?.renew(appends.map((packed) => [packed, ownerOf(packed)]))
       },
       deliver: (outcomes) => this.#settle(outcomes),
     })
@@ -496,7 +477,7 @@ export class AppendQueue {
         if (!isDeclarationChanged(error)) throw error
       }
       packed = new Uint8Array(packed)
-      await renewAppends(this, [[packed, owner]])
+      await this.hook?.renew([[packed, owner]])
       if (owner.refusal !== undefined) throw owner.refusal
     }
   }
@@ -504,17 +485,7 @@ export class AppendQueue {
   /** Validates events without appending them. Returns the subjects for which they would be encrypted. */
   async validate(events: unknown): Promise<string[]> {
     const subjects: string[] = []
-    const keys = {
-      provided: (subject: string) => void subjects.push(subject),
-      provide: async () => [],
-    }
-    const submission = new Submission(
-      this.maxPayloadBytes,
-      this.schemas,
-      this.declarations,
-      this.#encryption && { ...this.#encryption, keys },
-      this,
-    )
+    const submission = new Submission(this.maxPayloadBytes, this, subjects)
     submission.append({ entities: '' }, 0, events, undefined)
     return subjects
   }

@@ -1,13 +1,13 @@
 // Refuses an append whose condition searches for an item of a list that the append itself stores. A filter compares
 // whole values, so such a condition would never fail.
 
-import { schemaInputOf } from '../../schemas/payloads/payload-schemas.js'
 import type { ExactNumber, JsonMatch } from '../../types/index.js'
 import { isRawJson, memberPath } from '../codec/json.js'
 import { isRecord } from '../errors/describe.js'
 import { invalidArgument } from '../errors/errors.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { admitsFact } from '../read/patterns.js'
+import { schemaInputOf } from './payload-checks.js'
 
 const OPENING_BRACKET = 91
 

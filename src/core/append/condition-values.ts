@@ -2,11 +2,11 @@
 // searches for a value as the caller wrote it, although the schema stores it in another form, such as lower case.
 // condition-lists.ts refuses those that search for an item of a list.
 
-import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
 import type { ExactNumber, Scalar } from '../../types/index.js'
 import { memberPath } from '../codec/json.js'
 import { isRecord } from '../errors/describe.js'
 import { invalidArgument } from '../errors/errors.js'
+import type { PayloadHook } from '../payload-hook.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { admitsFact } from '../read/patterns.js'
 import { refuseSoughtLists } from './condition-lists.js'
@@ -36,13 +36,13 @@ const isFlat = (payload: unknown): payload is Record<string, unknown> =>
 
 /** The values that the conditions of one append look for. */
 export class ConditionValues {
-  readonly #declarations: KnownDeclarations | undefined
+  readonly #hook: PayloadHook | undefined
   #filters: readonly CheckedFilter[] = NO_FILTERS
   /** The tests, keyed by the field's path. They are built on demand, because a schema usually changes nothing. */
   readonly #tests = new Map<string, FieldTest[]>()
 
-  constructor(declarations?: KnownDeclarations) {
-    this.#declarations = declarations
+  constructor(hook?: PayloadHook) {
+    this.#hook = hook
   }
 
   get isEmpty(): boolean {
@@ -57,22 +57,15 @@ export class ConditionValues {
   /** Records the filters of a condition while it is being packed. */
   add(filters: readonly CheckedFilter[]): void {
     const mayTest =
-      this.#declarations?.personal !== undefined ||
-      filters.some((one) => one.payload ?? one.metadata)
+      this.#hook?.filters !== undefined || filters.some((one) => one.payload ?? one.metadata)
     if (mayTest) this.#filters = this.#filters.concat(filters)
   }
 
   #makeTests(): void {
-    const personal = this.#declarations?.personal
     for (const filter of this.#filters) {
       if (filter.payload !== undefined) this.#addMatch(filter, [], filter.payload)
-      if (personal === undefined) continue
-      const { all = [], any = [] } = filter.tags ?? {}
-      for (const name of personal.searchedFields(filter)) {
-        const seeks = (value: Scalar) =>
-          [...all, ...any].includes(personal.index.entryOf(name, value))
+      for (const [name, seeks] of this.#hook?.filters?.soughtFields(filter) ?? [])
         this.#addTest(name, { filter, path: [name], seeks })
-      }
     }
   }
 

@@ -1,21 +1,8 @@
 // Validates and packs the events of an append, one by one.
 
 import { isUtf8 } from 'node:buffer'
-import type { CopiedEnvelopes } from '../../personal/append/copied-envelopes.js'
-import { NOTHING_PERSONAL } from '../../personal/append/encrypted-event.js'
-import type { EnvelopePacker, PlainEvent } from '../../personal/append/envelope-packer.js'
-import {
-  checkEnvelope,
-  plaintextRefused,
-  type RawEvent,
-  refuseWithoutEntries,
-} from '../../personal/append/raw-envelopes.js'
-import { encryptionMissing, isEnvelopeType } from '../../personal/codec/envelope.js'
-import { isIndexTag } from '../../personal/codec/index-tags.js'
-import type { DeclaredFact } from '../../personal/read/declarations.js'
-import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
-import { type PayloadSchemas, schemaInputOf } from '../../schemas/payloads/payload-schemas.js'
 import { EVENT, EVENT_FLAG, EXPECT, METADATA_KIND, PAYLOAD_KIND } from '../addon/layouts.js'
+import { encryptionMissing } from '../codec/envelope-type.js'
 import { JsonText, JsonWriter } from '../codec/json.js'
 import type { Packer } from '../codec/packer.js'
 import { checkPayloadKind, kindOf } from '../codec/payload.js'
@@ -31,7 +18,10 @@ import { isDateValue, refusedClock, writeDate } from '../validate/clock.js'
 import { type Fields, hasMoreKeys, refuseUnknownKeys } from '../validate/options.js'
 import { notUnicode } from '../validate/text.js'
 import type { ConditionValues } from './condition-values.js'
+import type { EncodedEvent, EnvelopeWriter, EventEncoder } from './event-encoder.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
+import type { PayloadChecks } from './payload-checks.js'
+import { schemaInputOf } from './payload-checks.js'
 import { isJsonType, type SentEvent } from './repeated-payload.js'
 
 // A payload above this size is copied in later turns of the event loop, provided that the append may pause.
@@ -68,12 +58,9 @@ export interface UncopiedPayload {
 
 /** The validation and encryption that a store applies to new events. */
 interface EventChecks {
-  readonly schemas?: PayloadSchemas | undefined
+  readonly schemas?: PayloadChecks | undefined
   readonly sought?: ConditionValues | undefined
-  /** Set if the store has encryption keys. */
-  readonly envelopes?: EnvelopePacker | undefined
-  readonly copies?: CopiedEnvelopes | undefined
-  readonly declarations?: KnownDeclarations | undefined
+  readonly encoder?: EventEncoder | undefined
   readonly store?: ConvertingStore
 }
 
@@ -89,11 +76,9 @@ export class EventPacker {
   readonly #packer: Packer
   readonly #json: JsonWriter
   readonly #maxPayloadBytes: number
-  readonly #schemas: PayloadSchemas | undefined
-  readonly #envelopes: EnvelopePacker | undefined
-  readonly #copies: CopiedEnvelopes | undefined
+  readonly #schemas: PayloadChecks | undefined
+  readonly #encoder: EventEncoder | undefined
   readonly #sought: ConditionValues | undefined
-  readonly #declarations: KnownDeclarations | undefined
   readonly #store: ConvertingStore | undefined
   #index = -1
   /** The size of the payloads and metadata so far. Names do not count, because the log stores each only once. */
@@ -105,12 +90,10 @@ export class EventPacker {
   constructor(
     packer: Packer,
     maxPayloadBytes: number,
-    { schemas, sought, envelopes, copies, declarations, store }: EventChecks = {},
+    { schemas, sought, encoder, store }: EventChecks = {},
   ) {
-    this.#copies = copies
-    this.#envelopes = envelopes
+    this.#encoder = encoder
     this.#sought = sought
-    this.#declarations = declarations
     this.#store = store
     this.#packer = packer
     this.#json = new JsonWriter(packer, maxPayloadBytes)
@@ -185,36 +168,23 @@ export class EventPacker {
       flags |= EVENT_FLAG.clockGiven
       this.#clock(clock, header + EVENT.clockLength)
     }
-    const declared = this.#declarations?.personal?.facts.get(fact as string)
-    const isEnvelope =
-      contentType !== undefined && encrypt === undefined && isEnvelopeType(contentType)
-    const encrypts =
-      encrypt === undefined ? declared !== undefined && !isEnvelope : encrypt !== NOTHING_PERSONAL
-    if (encrypts && encrypt === undefined && this.#envelopes === undefined)
-      throw plaintextRefused(fact as string, this.argument)
+    const encoder = this.#encoder
+    if (encoder === undefined && encrypt !== undefined)
+      throw encryptionMissing(this.#path('encrypt'))
+    const form = encoder?.formOf(fact as string, encrypt, contentType, this)
+    const encrypts = form === 'encrypted'
     const payload =
       this.#schemas === undefined
         ? given
         : this.#validated(entity as string, fact as string, given, contentType, encrypts)
     if (this.#schemas === undefined)
       this.#sought?.refuseLists(fact as string, 'payload', payload, contentType, this)
-    if (isEnvelope) {
-      const raw = { entity: entity as string, fact: fact as string, contentType, payload, tags }
-      this.#checkEnvelope(raw, declared, header)
-    }
-    const clearData = this.#declarations?.clearData
-    if (clearData !== undefined && declared === undefined) {
-      const named = { entity: entity as string, fact: fact as string, tags }
-      if (encrypts || isEnvelope || isEmpty(payload)) clearData.checkUndeclaredTags(named, this)
-      else clearData.checkPayload(named, this)
-    } else if (declared !== undefined && tags !== undefined)
-      clearData?.checkTags(fact as string, [declared], tags, this)
+    const encoded =
+      form && ({ entity, fact, encrypt, contentType, payload, metadata, tags } as EncodedEvent)
+    if (encoded) encoder?.check(encoded, form, header, this)
     let kind: number
-    if (encrypts) {
-      const plain = { entity, fact, encrypt, contentType, payload, metadata } as PlainEvent
-      kind = this.#envelopeType(plain, declared, header)
-      this.#tagsOfEnvelope(tags, header + EVENT.tagCount)
-    } else {
+    if (encrypts) kind = this.#envelopeHead(encoded as EncodedEvent, header)
+    else {
       kind = this.#contentType(contentType, payload, header)
       if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
     }
@@ -233,7 +203,7 @@ export class EventPacker {
     if (encrypts) this.#envelope(payload, kind, header, entity as string, fact as string, sent)
     else {
       if (payload !== undefined) this.#payload(payload, kind, header + EVENT.payloadLength)
-      if (sent !== undefined && !isEnvelope) this.#keepContent(sent, payload, kind, payloadAt)
+      if (sent !== undefined && form !== 'copied') this.#keepContent(sent, payload, kind, payloadAt)
     }
     this.#contentBytes += packer.at - contentAt + (this.uncopied?.length ?? 0)
     // If the first event alone is too large, the engine reports it with a more precise error.
@@ -247,7 +217,7 @@ export class EventPacker {
 
   /** Whether a retry may be stored in other bytes than the first append, so that events with ids must be kept. */
   get keepsEvents(): boolean {
-    return (this.#schemas ?? this.#envelopes ?? this.#store?.session?.upcast) !== undefined
+    return (this.#schemas ?? this.#encoder?.envelopes ?? this.#store?.session?.upcast) !== undefined
   }
 
   #keep(entity: unknown, fact: unknown, contentType: unknown, payload: unknown): KeptEvent {
@@ -288,7 +258,7 @@ export class EventPacker {
     const { argument } = this
     const sought = this.#sought?.isEmpty ? undefined : this.#sought
     const before = sought?.capture(schemaInputOf(given, contentType))
-    const payload = (this.#schemas as PayloadSchemas).check(
+    const payload = (this.#schemas as PayloadChecks).check(
       entity,
       fact,
       given,
@@ -300,19 +270,6 @@ export class EventPacker {
     if (before !== undefined)
       sought?.refuseChanged(fact, before, schemaInputOf(payload, contentType), argument)
     return payload
-  }
-
-  #checkEnvelope(
-    event: RawEvent & { readonly entity: string },
-    declared: DeclaredFact | undefined,
-    header: number,
-  ): void {
-    const parts = checkEnvelope(event, declared && [declared], this.argument)
-    this.#copies?.add({ entity: event.entity, fact: event.fact, ...parts }, header)
-    if (declared === undefined || this.#declarations === undefined) return
-    this.#declarations.hasCopiedEnvelopes = true
-    if (!this.#envelopes?.acceptsUnindexed(event.fact))
-      refuseWithoutEntries(event, [declared], this.argument)
   }
 
   #refusedEvent(value: unknown): Error {
@@ -384,29 +341,17 @@ export class EventPacker {
     return kind
   }
 
-  /** Like `#contentType()`, for a payload that will be encrypted. */
-  #envelopeType(plain: PlainEvent, declared: DeclaredFact | undefined, header: number): number {
-    if (this.#envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
+  /** Writes the content type and the tags of an event that will be encrypted, and returns the kind of its payload. */
+  #envelopeHead(event: EncodedEvent, header: number): number {
+    const envelopes = this.#encoder?.envelopes
+    if (envelopes === undefined) throw encryptionMissing(this.#path('encrypt'))
     const packer = this.#packer
     const start = packer.at
-    const kind = this.#envelopes.writeType(plain, declared, this)
+    const kind = envelopes.writeType(event, this)
     packer.view.setUint32(header + EVENT.contentTypeLength, packer.at - start, true)
+    const tags = envelopes.tagsFor(event.tags)
+    if (tags !== undefined) this.#tags(tags, header + EVENT.tagCount)
     return kind
-  }
-
-  /**
-   * Writes the tags, including the event's entries in the blind index. Entries that the caller has copied from another
-   * event are dropped.
-   */
-  #tagsOfEnvelope(given: unknown, countAt: number): void {
-    const { indexTags } = this.#envelopes as EnvelopePacker
-    const tags =
-      indexTags !== undefined && Array.isArray(given)
-        ? [...given.filter((tag) => !isIndexTag(tag)), ...indexTags]
-        : given === undefined
-          ? indexTags
-          : given
-    if (tags !== undefined) this.#tags(tags, countAt)
   }
 
   /** Returns a payload as JSON text, or undefined if it is not an object. The plaintext is wiped from the buffer. */
@@ -430,7 +375,7 @@ export class EventPacker {
     fact: string,
     kept: KeptEvent | undefined,
   ): void {
-    const envelopes = this.#envelopes as EnvelopePacker
+    const envelopes = this.#encoder?.envelopes as EnvelopeWriter
     const lengthAt = header + EVENT.payloadLength
     envelopes.begin()
     const from = this.#packer.at
@@ -560,9 +505,6 @@ export class EventPacker {
     return given
   }
 }
-
-const isEmpty = (payload: unknown): boolean =>
-  payload === undefined || payload === '' || (isUint8(payload) && payload.length === 0)
 
 /** Decodes unvalidated bytes. Returns their text if it is a JSON object, and otherwise undefined. */
 function objectTextOf(bytes: Uint8Array): string | undefined {

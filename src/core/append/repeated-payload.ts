@@ -5,14 +5,9 @@
 // `appendSync()` compares too, so the steps are a generator that runs either with or without promises.
 
 import { isDeepStrictEqual } from 'node:util'
-import { isEnvelopeType } from '../../personal/codec/envelope.js'
-import {
-  type PayloadSchemas,
-  schemaInputOf,
-  type UncheckedEvent,
-} from '../../schemas/payloads/payload-schemas.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { PAYLOAD_KIND } from '../addon/layouts.js'
+import { isEnvelopeType } from '../codec/envelope-type.js'
 import { parseExact } from '../codec/exact-numbers.js'
 import { isRawJson, JsonText, jsonEncoder } from '../codec/json.js'
 import { kindOf } from '../codec/payload.js'
@@ -20,6 +15,8 @@ import { stringifyJson } from '../loop/platform.js'
 import { plaintextOf, storedBytes } from '../read/event.js'
 import { type Renames, renamed } from '../read/renames.js'
 import { isUint8 } from '../validate/bytes.js'
+import type { PayloadChecks, UncheckedEvent } from './payload-checks.js'
+import { schemaInputOf } from './payload-checks.js'
 
 /** An event with an id, as it was appended. Its `payload` is what the schema was given. */
 export interface SentEvent extends UncheckedEvent {
@@ -33,7 +30,7 @@ export interface SentEvent extends UncheckedEvent {
 type Content = Pick<SentEvent, 'isJson'> & { readonly content: string | Uint8Array }
 
 export interface Comparer {
-  readonly schemas: PayloadSchemas | undefined
+  readonly schemas: PayloadChecks | undefined
   readonly renames: Renames | undefined
   pause(ms: number): unknown
 }

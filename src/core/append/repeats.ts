@@ -1,8 +1,6 @@
 // Reviews the engine's verdict on an append whose ids are all stored. A conflict may be a true retry, and a duplicate of
 // encrypted events may have other plaintext. Appends with new ids never get here.
 
-import { attachKeys } from '../../personal/read/event-keys.js'
-import type { PayloadSchemas } from '../../schemas/payloads/payload-schemas.js'
 import type { Receipt, RecordedEvent } from '../../types/index.js'
 import { coded } from '../errors/coded-error.js'
 import { hasCode, type TetralogError } from '../errors/errors.js'
@@ -10,6 +8,7 @@ import { withCallerStack } from '../errors/rejection.js'
 import { wait } from '../loop/platform.js'
 import { readAppended } from '../read/by-position.js'
 import type { Session } from '../read/session.js'
+import type { PayloadChecks } from './payload-checks.js'
 import type { Outcomes } from './receipt.js'
 import {
   type Comparer,
@@ -38,7 +37,7 @@ const positionsOf = ({ position, count }: Receipt): number[] =>
 const receiptIn = (verdict: RepeatVerdict): Receipt =>
   isIdConflict(verdict) ? verdict.receipt : verdict
 
-export const comparerOf = (session: Session, schemas: PayloadSchemas | undefined): Comparer => ({
+export const comparerOf = (session: Session, schemas: PayloadChecks | undefined): Comparer => ({
   schemas,
   renames: session.upcast?.renames ?? schemas?.conversion?.renames,
   pause: wait,
@@ -46,10 +45,10 @@ export const comparerOf = (session: Session, schemas: PayloadSchemas | undefined
 
 export class Repeats {
   readonly #session: Session
-  readonly #schemas: PayloadSchemas | undefined
+  readonly #schemas: PayloadChecks | undefined
   readonly #running = new Set<Promise<unknown>>()
 
-  constructor(session: Session, schemas: PayloadSchemas | undefined) {
+  constructor(session: Session, schemas: PayloadChecks | undefined) {
     this.#session = session
     this.#schemas = schemas
   }
@@ -62,7 +61,7 @@ export class Repeats {
     // A refusal means that a key is unusable, so the stored events cannot be read either.
     if (sent === undefined || refusal !== undefined || outcome.isNew) return undefined
     // The engine has compared a duplicate, unless it is encrypted.
-    if (!outcome.failed) return this.#session.keys && outcome.receipt(entities)
+    if (!outcome.failed) return this.#session.hook?.hasKeys ? outcome.receipt(entities) : undefined
     const error = outcome.error()
     return isIdConflict(error) ? error : undefined
   }
@@ -99,7 +98,7 @@ export class Repeats {
     const receipt = receiptIn(verdict)
     // Clear events need no vault.
     let stored = await readAppended(session, receipt, false)
-    if (session.keys !== undefined && stored.some((event) => event?.subject !== undefined))
+    if (session.hook?.hasKeys && stored.some((event) => event?.subject !== undefined))
       stored = await readAppended(session, receipt)
     return runSteps(judge(sent, stored, verdict, comparerOf(session, this.#schemas)))
   }
@@ -108,9 +107,9 @@ export class Repeats {
   reviewSyncIfNeeded(append: AppendedEntities, outcome: Outcomes): Receipt | undefined {
     const verdict = this.#openVerdict(append, outcome)
     if (verdict === undefined) return undefined
-    const { points, keys } = this.#session
+    const { points, hook } = this.#session
     const stored = positionsOf(receiptIn(verdict)).map((at) => points.event(at) ?? undefined)
-    if (keys !== undefined) attachKeys(keys, stored.filter(isPresent))?.catch(() => {})
+    if (hook?.hasKeys) hook.attachKeys(stored.filter(isPresent))?.catch(() => {})
     const comparer = { ...comparerOf(this.#session, this.#schemas), pause: sleep }
     return runStepsSync(judge(append.sent ?? [], stored, verdict, comparer))
   }

@@ -1,24 +1,22 @@
 // A submission is a growing buffer of packed appends, which the engine receives in one call. Each append is packed
 // either completely or not at all. A large one can pause to let the event loop run, and later resumes where it stopped.
 
-import { CopiedEnvelopes, type CopyRecorder } from '../../personal/append/copied-envelopes.js'
-import { type Encryption, EnvelopePacker } from '../../personal/append/envelope-packer.js'
-import type { RenewableAppend } from '../../personal/append/renewal.js'
-import { KnownDeclarations } from '../../personal/read/known-declarations.js'
-import type { PayloadSchemas } from '../../schemas/payloads/payload-schemas.js'
 import { deriveIds } from '../addon/binding.js'
 import { APPEND, APPEND_FLAG } from '../addon/layouts.js'
 import { Packer } from '../codec/packer.js'
 import { describe } from '../errors/describe.js'
 import { invalidArgument, limitExceeded, wrapThrown } from '../errors/errors.js'
 import type { TurnBudget } from '../loop/turn-budget.js'
+import type { PayloadHook } from '../payload-hook.js'
 import { writeOptions } from './append-options.js'
 import { ConditionValues } from './condition-values.js'
 import type { ConditionHook, ConditionNeeds } from './conditions.js'
+import type { EncodedAppend, EventEncoder } from './event-encoder.js'
 import type { ConvertingStore } from './event-packer.js'
 import { EventPacker, type UncopiedPayload } from './event-packer.js'
 import type { Guard } from './guard.js'
 import { setFlag } from './packed.js'
+import type { PayloadChecks } from './payload-checks.js'
 import type { SentEvent } from './repeated-payload.js'
 
 const MAX_EVENTS = 65_536
@@ -36,7 +34,7 @@ const NO_EVENTS: readonly unknown[] = []
  * What packing records about an append. `entities` is the one entity of all its events, or the entity of each, for the
  * receipt.
  */
-export interface AppendedEntities extends RenewableAppend {
+export interface AppendedEntities extends EncodedAppend {
   entities: string | string[]
   /** Set for a command's append. */
   guard?: Guard | undefined
@@ -44,14 +42,17 @@ export interface AppendedEntities extends RenewableAppend {
   sent?: readonly SentEvent[] | undefined
 }
 
+export interface SubmittingStore extends ConvertingStore {
+  readonly schemas?: PayloadChecks | undefined
+  readonly hook?: PayloadHook | undefined
+  readonly needs?: ConditionNeeds | undefined
+}
+
 export class Submission {
   readonly packer = new Packer()
-  /** Set if the store encrypts. */
-  readonly envelopes: EnvelopePacker | undefined
-  readonly #copies: CopiedEnvelopes
+  readonly #encoder: EventEncoder | undefined
   readonly #eventPacker: EventPacker
   readonly #onCondition: ConditionHook
-  readonly #declarations: KnownDeclarations
   readonly #sought: ConditionValues
   #busy = false
   #readsOptions = false
@@ -69,32 +70,17 @@ export class Submission {
   #count = 0
   #hasPaused = false
 
-  constructor(
-    maxPayloadBytes: number,
-    schemas?: PayloadSchemas,
-    declarations = new KnownDeclarations(),
-    encryption?: Encryption,
-    store: ConvertingStore & {
-      readonly needs?: ConditionNeeds | undefined
-      readonly copyRecorder?: CopyRecorder | undefined
-    } = {},
-  ) {
-    const envelopes = encryption && new EnvelopePacker(this.packer, encryption, declarations)
-    const sought = new ConditionValues(declarations)
-    this.envelopes = envelopes
-    this.#copies = new CopiedEnvelopes(this.packer, store)
-    this.#declarations = declarations
+  /** With `subjects`, the submission is never sent, and lists there whose keys its events would need. */
+  constructor(maxPayloadBytes: number, store: SubmittingStore = {}, subjects?: string[]) {
+    const { schemas, hook } = store
+    const encoder = hook?.encoderFor(this.packer, subjects)
+    const sought = new ConditionValues(hook)
+    this.#encoder = encoder
     this.#sought = sought
     this.#onCondition = (given, afterAt, argument, isOfFold) => {
-      const mixed = envelopes?.isSynchronous === false ? 'waits' : undefined
       const stored = store.session?.onStored(given, argument) ?? given
-      const filters = declarations.personal?.blind(stored, argument, mixed) ?? stored
-      envelopes?.addCondition(filters, afterAt, argument)
+      const filters = encoder?.addCondition(stored, afterAt, argument) ?? stored
       sought.add(filters)
-      if (declarations.personal && filters.some(({ payload }) => payload !== undefined)) {
-        this.#appended.conditions ??= []
-        this.#appended.conditions.push({ filters, argument })
-      }
       // If these events expired, a unique value would be free again.
       if (!isOfFold) void store.needs?.ofFilters('condition', undefined, filters)
       return filters
@@ -102,10 +88,8 @@ export class Submission {
     this.#eventPacker = new EventPacker(this.packer, maxPayloadBytes, {
       schemas,
       sought,
-      envelopes,
-      copies: this.#copies,
+      encoder,
       store,
-      declarations,
     })
   }
 
@@ -114,25 +98,23 @@ export class Submission {
    * have yet to be recorded. If so, it must not be handed over until `complete()` has resolved.
    */
   get isIncomplete(): boolean {
-    return this.envelopes?.hasPending === true || this.#copies.hasPending
+    return this.#encoder?.hasPending === true
   }
 
   /** Nothing may be packed until this resolves. It never rejects, but refuses the appends that it cannot complete. */
   async complete(): Promise<void> {
-    await Promise.all([this.envelopes?.encryptAll(), this.#copies.recordAll()])
+    await this.#encoder?.complete()
   }
 
   /** Whether the append that is being packed cannot wait for `complete()`. */
   set isSynchronous(isSynchronous: boolean) {
-    if (this.envelopes !== undefined) this.envelopes.isSynchronous = isSynchronous
-    this.#copies.isSynchronous = isSynchronous
+    if (this.#encoder !== undefined) this.#encoder.isSynchronous = isSynchronous
   }
 
   /** Discards the bytes at and after an offset. */
   discardFrom(at: number): void {
     this.packer.at = at
-    this.envelopes?.discardFrom(at)
-    this.#copies.discardFrom(at)
+    this.#encoder?.discardFrom(at)
   }
 
   /** Whether the appends whose events have ids get `sent`. */
@@ -170,37 +152,21 @@ export class Submission {
     this.#start = this.packer.at
     this.#busy = true
     this.#readsOptions = true
-    this.envelopes?.beginAppend(appended, this.#start)
+    this.#encoder?.beginAppend(appended, this.#start)
     this.#appended = appended
-    this.#copies.owner = appended
-    this.#copies.hasAny = false
     this.#sought.clear()
     try {
       const hasCommonExpect = this.#writeHeader(appended, sequence, options)
-      this.packer.bytes[this.#start + APPEND.declaration] = this.#declarations.revisionCode
       this.#readsOptions = false
       this.#eventsAt = this.packer.at
       const isPacked = this.#begin(appended, events, hasCommonExpect, budgetOf, idempotencyKey)
-      if (this.#dependsOnDeclaration(isPacked)) this.#mark()
+      this.#encoder?.endAppend(this.#start, isPacked)
       return isPacked
     } catch (error) {
       throw this.#undo(error)
     } finally {
       this.#busy = false
     }
-  }
-
-  /** An append that has paused may get its envelopes after its header was handed over. */
-  #dependsOnDeclaration(isPacked: boolean): boolean {
-    if (this.envelopes?.hasAny === true || this.#copies.hasAny) return true
-    if (this.#declarations.personal === undefined) return false
-    return !isPacked || this.#appended.conditions !== undefined
-  }
-
-  /** Has the engine refuse the append if the declaration changes before it is stored. */
-  #mark(): void {
-    this.packer.view.setUint32(this.#start + APPEND.outdatedBy, this.#declarations.mark, true)
-    this.#declarations.hasMarks = true
   }
 
   /** Copies the events of the append that has just been completed, unless they are large or wait for their keys. */
@@ -216,7 +182,7 @@ export class Submission {
   resume(budget?: TurnBudget): boolean {
     this.#start = this.packer.at
     this.#busy = true
-    this.envelopes?.beginAppend(this.#appended, this.#start)
+    this.#encoder?.resumeAppend(this.#start)
     try {
       return this.#packEvents(budget)
     } catch (error) {

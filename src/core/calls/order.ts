@@ -4,9 +4,9 @@
 // back all later ones until it has settled itself. A client therefore has at most one such call in flight, which
 // deduplication relies on.
 
-import { isVaultError } from '../../personal/codec/envelope.js'
 import type { AppendQueue } from '../append/append-queue.js'
 import type { Barrier } from '../append/held-appends.js'
+import { isVaultError } from '../codec/envelope-type.js'
 import { CodedError, isUnreachable, isWriterUnavailable } from '../errors/errors.js'
 import { unlessAborted } from '../loop/abort.js'
 import { Locks } from '../loop/locks.js'

@@ -4,8 +4,7 @@
 // An ordinary batch refers to strings and links in the store's files, which its `BatchSource` looks up on demand. A
 // self-contained batch includes the previous links and a string table, so it works without the store.
 
-import { type DataKey, isEnvelopeType } from '../../personal/codec/envelope.js'
-import type { Bytes, Checkpoint } from '../../types/index.js'
+import type { Bytes, Checkpoint, RecordedEvent } from '../../types/index.js'
 import {
   BATCH,
   BATCH_FLAG,
@@ -18,6 +17,7 @@ import {
   ROW_FLAG,
 } from '../addon/layouts.js'
 import { checkpointOf } from '../codec/checkpoint.js'
+import { encryptionMissing, isEnvelopeType } from '../codec/envelope-type.js'
 import { kindOf } from '../codec/payload.js'
 import { readUuid } from '../codec/uuid.js'
 import type { Convert } from './known-conversions.js'
@@ -94,6 +94,28 @@ export interface BatchSource {
   during?<T>(step: () => Promise<T>): Promise<T>
   /** Applies the renames, and the option `upcast`. */
   readonly upcast?: Convert | undefined
+  readonly envelopes?: EnvelopeReader | undefined
+}
+
+/** The key that an encrypted event was read with. */
+export interface EventKey {
+  readonly isErased: boolean
+}
+
+type StoredEvent = Pick<RecordedEvent, 'entity' | 'fact' | 'position' | 'contentType'>
+
+/** The side of the payload hook that decodes a batch. See ../payload-hook.ts. */
+export interface EnvelopeReader {
+  subjectAt(batch: EventBatch, row: number): string | undefined
+  payloadAt(batch: EventBatch, row: number, event: StoredEvent): unknown
+  /** Returns the content type and the bytes that were encrypted. */
+  contentAt(
+    batch: EventBatch,
+    row: number,
+    event: StoredEvent,
+  ): { readonly contentType: string; readonly payload: Buffer }
+  /** Notes that a program has again read a payload which this key has decrypted. */
+  noteReadAgain(key: EventKey): void
 }
 
 /** The number of previous links that are fetched together, which takes a fraction of a millisecond. */
@@ -128,7 +150,7 @@ export class EventBatch {
   #type = -1
   #encoding: number = PAYLOAD_KIND.none
   /** The data keys of the encrypted events, indexed by `#keyIndex()`. */
-  #keys: (DataKey | undefined)[] | undefined
+  #keys: (EventKey | undefined)[] | undefined
   /** The cached previous links of consecutive rows. `#linksFrom` is the offset of the first of those rows. */
   #links: Bytes | undefined
   #linksFrom = 0
@@ -163,6 +185,13 @@ export class EventBatch {
 
   get upcast(): Convert | undefined {
     return this.#source.upcast
+  }
+
+  /** Throws in a store without a payload hook. */
+  get envelopes(): EnvelopeReader {
+    const { envelopes } = this.#source
+    if (envelopes === undefined) throw encryptionMissing('An encrypted payload')
+    return envelopes
   }
 
   /**
@@ -250,11 +279,11 @@ export class EventBatch {
     this.#typeSerial = serial
   }
 
-  keyOf(row: number): DataKey | undefined {
+  keyOf(row: number): EventKey | undefined {
     return this.#keys?.[this.#keyIndex(row)]
   }
 
-  setKey(row: number, key: DataKey | undefined): void {
+  setKey(row: number, key: EventKey | undefined): void {
     if (key === undefined) return
     this.#keys ??= new Array(this.count)
     this.#keys[this.#keyIndex(row)] = key

@@ -14,7 +14,7 @@ export async function readEvents(
   decrypt?: false,
 ): Promise<(RecordedEvent | undefined)[]> {
   if (positions.length === 0) return []
-  if (!session.isRemote && (decrypt !== false || session.keys === undefined))
+  if (!session.isRemote && (decrypt !== false || !session.hook?.hasKeys))
     return Promise.all(positions.map((position) => readEvent(session, position)))
   const sorted = [...new Set(positions)].sort((a, b) => a - b)
   const request = eventRequest(session, { decrypt }, () => positionsSpec(sorted))

@@ -9,14 +9,11 @@ import { fromNative } from '../errors/errors.js'
 import type { Session } from './session.js'
 import type { Window } from './window.js'
 
-/** Makes the next use of a data key catch up with the vault, in which another node may have erased its subject. */
-const doubtKeys = ({ keys }: Session): void => keys?.expectErasure(-1)
-
 /** Resolves when a read of the program may begin. Returns undefined if it may begin at once. */
 export function beforeRead(session: Session): Promise<void> | undefined {
   if (!session.catchesUpToRead) return undefined
   session.refuseIfClosed()
-  doubtKeys(session)
+  session.hook?.doubtKeys()
   return session.catchUp?.('read')
 }
 
@@ -33,7 +30,7 @@ export function whenCurrent<T>(session: Session, read: () => Promise<T>): Promis
 export function currentCalls(session: Session): CurrentCalls | undefined {
   if (!session.catchesUpToRead) return undefined
   const { current } = session.native
-  if (current !== undefined) doubtKeys(session)
+  if (current !== undefined) session.hook?.doubtKeys()
   return current
 }
 

@@ -2,25 +2,17 @@
 // Programs get a proxy of each view, because only a proxy learns that it is being copied. Own properties would make a
 // scan up to twice as slow.
 import { type InspectOptions, inspect, isDeepStrictEqual } from 'node:util'
-import type { DataKey } from '../../personal/codec/envelope.js'
-import { REDACTED_TAG } from '../../personal/codec/index-tags.js'
-import { noteUse } from '../../personal/read/key-use.js'
-import {
-  decryptedContent,
-  decryptedPayload,
-  decryptsAt,
-  subjectAt,
-  WITHHELD,
-} from '../../personal/read/payloads.js'
 import type { Bytes, Checkpoint, EventJson, EventView, RecordedEvent } from '../../types/index.js'
 import { BATCH, METADATA_KIND, PAYLOAD_KIND, ROW } from '../addon/layouts.js'
 import { checkpointOf } from '../codec/checkpoint.js'
 import { decodeJson, decodeText, parseStored } from '../codec/payload.js'
 import { upcastFailed } from '../errors/errors.js'
+import { REDACTED_TAG } from '../system-events.js'
 import { strictMethods } from '../validate/arity.js'
 import { nsOfClock } from '../validate/clock.js'
 import { syncResult } from '../validate/options.js'
 import { isoTime, NS_PER_MS } from '../validate/time.js'
+import type { EnvelopeReader, EventKey } from './batch.js'
 import { type BatchSource, batchOf, type DecodedBatch, type EventBatch } from './batch.js'
 import type { Convert } from './known-conversions.js'
 
@@ -85,13 +77,17 @@ export let hasTag: (event: RecordedEvent, tag: string) => boolean
 /** Returns an event's payload, decrypted if necessary, as `upcast` would receive it. */
 export let payloadBeforeUpcast: (event: RecordedEvent) => unknown
 
-/** Returns the data key that an encrypted event was read with. */
-export let keyOfEvent: (event: RecordedEvent) => DataKey | undefined
-export let setKeyOfEvent: (event: RecordedEvent, key: DataKey) => void
-/** Whether a key can decrypt an encrypted event. */
-export let decryptsWith: (event: RecordedEvent, key: DataKey) => boolean
+/** Returns the key that an encrypted event was read with. */
+export let attachedKey: (event: RecordedEvent) => EventKey | undefined
+export let setKeyOfEvent: (event: RecordedEvent, key: EventKey) => void
+/** Returns the batch and the row of an event, for the payload hook. */
+export let rowOfEvent: (event: RecordedEvent) => readonly [batch: EventBatch, row: number]
+
 /** Decrypts a payload with the key that its event was read with, and returns its content type and bytes. */
-export let plaintextOf: (event: RecordedEvent) => ReturnType<typeof decryptedContent>
+export function plaintextOf(event: RecordedEvent): ReturnType<EnvelopeReader['contentAt']> {
+  const [batch, row] = rowOfEvent(event)
+  return batch.envelopes.contentAt(batch, row, event)
+}
 
 /** Makes the byte fields of a view copies from now on. A clone of the others would include the whole batch. */
 let stopSharing: (view: LogEvent) => void
@@ -134,7 +130,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
   }
 
   get subject(): string | undefined {
-    return subjectAt(this.#validBatch(), this.#row)
+    const batch = this.#validBatch()
+    return batch.isEncrypted(this.#row) ? batch.envelopes.subjectAt(batch, this.#row) : undefined
   }
 
   get erased(): boolean {
@@ -211,11 +208,8 @@ class LogEvent implements EventView<string, unknown, unknown> {
       if (upcast !== undefined) this.#upcast(upcast, known)
       if (check !== undefined) this.#examine(check)
     } else {
-      // The cached payload may have been decrypted during another attempt of a handler, so record the use of its key
-      // again. If the key is erased, the payload may have been decrypted before the erasure, so its subject counts as
-      // unknown.
       const key = batch.keyOf(this.#row)
-      if (key !== undefined && key !== WITHHELD) noteUse(key.isErased ? 'anybody' : key)
+      if (key !== undefined) batch.envelopes.noteReadAgain(key)
     }
     return this.#payload
   }
@@ -257,7 +251,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       case PAYLOAD_KIND.text:
         return this.#text()
       default:
-        return decryptedPayload(batch, this.#row, this)
+        return batch.envelopes.payloadAt(batch, this.#row, this)
     }
   }
 
@@ -422,7 +416,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       const batch = event.#validBatch()
       return event.#decodePayload(batch, batch.encoding(event.#row))
     }
-    keyOfEvent = (given) => {
+    attachedKey = (given) => {
       const event = viewOf(given)
       return event.#batch.keyOf(event.#row)
     }
@@ -430,13 +424,9 @@ class LogEvent implements EventView<string, unknown, unknown> {
       const event = viewOf(given)
       event.#batch.setKey(event.#row, key)
     }
-    decryptsWith = (given, key) => {
+    rowOfEvent = (given) => {
       const event = viewOf(given)
-      return decryptsAt(event.#validBatch(), event.#row, event, key)
-    }
-    plaintextOf = (given) => {
-      const event = viewOf(given)
-      return decryptedContent(event.#validBatch(), event.#row, event)
+      return [event.#validBatch(), event.#row]
     }
     isStoredEvent = (value): value is RecordedEvent => #batch in viewOf(value)
     storedBytes = (given) => {

@@ -1,8 +1,6 @@
 // The query builder. Queries are immutable, so each method returns a new one.
 
 import { inspect } from 'node:util'
-import { refuseIfEventsMissed } from '../../personal/read/encrypted-fields.js'
-import type { MixedField } from '../../personal/read/mixed-fields.js'
 import type {
   AppendCondition,
   Checkpoint,
@@ -15,6 +13,7 @@ import type {
 import { checkRead } from '../addon/binding.js'
 import { fromNative, invalidArgument } from '../errors/errors.js'
 import { parseJson } from '../loop/platform.js'
+import type { FilterRewriter } from '../payload-hook.js'
 import { strictMethods } from '../validate/arity.js'
 import { clockBound } from '../validate/clock.js'
 import type { CheckedFilter } from './checked-filter.js'
@@ -87,11 +86,6 @@ export class LogQuery<E extends EventType = EventType>
     return signal === undefined ? LogQuery.windowOf(query) : 'a signal'
   }
 
-  /** Looked up for each read, because the declaration of personal data may change while a program keeps a query. */
-  get #personal(): Session['personal'] {
-    return this.#needsBlinding ? this.#session.personal : undefined
-  }
-
   get filters(): readonly CheckedFilter[] {
     return writtenFilters(this.#filters)
   }
@@ -107,11 +101,11 @@ export class LogQuery<E extends EventType = EventType>
   protected request(): ReadRequest<RecordedEvent<E>> {
     const window = this.#window
     try {
-      const mixed: MixedField[] | undefined = this.#personal && []
-      const filters = this.#blinded(mixed)
+      const stored = this.#storedFilters()
+      const rewritten = stored.rewriter?.forQuery(stored.filters, window)
+      const { filters } = rewritten ?? stored
       const spec = (limit: number | undefined) => querySpec(filters, window, limit)
-      const request = eventRequest<E>(this.#session, window, spec, this.#personal && filters)
-      return mixed?.length ? this.#withMixedFieldCheck(request, mixed) : request
+      return eventRequest<E>(this.#session, window, spec, rewritten?.select)
     } catch (error) {
       // Defer the error until the spec is packed, so that the read rejects instead of throwing synchronously.
       return eventRequest<E>(this.#session, window, () => {
@@ -121,32 +115,18 @@ export class LogQuery<E extends EventType = EventType>
   }
 
   /**
-   * Makes a read fail if its filters would miss events that have a mixed field encrypted (see mixed-fields.ts). The
-   * check runs after the first batch is fetched, so that it covers every event that the read can see.
+   * Returns the filters on the stored payloads, and what must rewrite them. This is done for each read, because `fact()` may be called after a field
+   * was filtered, and the declaration of personal data may change while a program keeps a query.
    */
-  #withMixedFieldCheck<T>(request: ReadRequest<T>, mixed: readonly MixedField[]): ReadRequest<T> {
-    let checked: Promise<void> | undefined
-    return {
-      ...request,
-      select: async (items, head) => {
-        checked ??= refuseIfEventsMissed(this.#session, mixed, this.#window)
-        await checked
-        return request.select?.(items, head) ?? [...items]
-      },
-    }
-  }
-
-  /**
-   * Returns the filters with searchable fields translated for the blind index. This is deferred until the query is
-   * read, because the translation depends on the facts, and `fact()` may be called after the field was filtered.
-   */
-  #blinded(mixed?: MixedField[]): readonly CheckedFilter[] {
-    const { personal } = this.#session
-    // Internal filters were translated when they were saved or their reader started, but a field may have been renamed
+  #storedFilters(): {
+    readonly filters: readonly CheckedFilter[]
+    readonly rewriter?: FilterRewriter | undefined
+  } {
+    const session = this.#session
+    // Internal filters were rewritten when they were saved or their reader started, but a field may have been renamed
     // since.
-    if (!this.#needsBlinding) return this.#session.withOtherNames(this.#filters)
-    const stored = this.#session.onStored(this.#filters, 'filter')
-    return personal?.blind(stored, 'filter', mixed) ?? stored
+    if (!this.#needsBlinding) return { filters: session.withOtherNames(this.#filters) }
+    return { filters: session.onStored(this.#filters, 'filter'), rewriter: session.hook?.filters }
   }
 
   /** Applies a change to every filter. Filters are alternatives, so a new restriction must be added to each. */
@@ -264,7 +244,9 @@ export class LogQuery<E extends EventType = EventType>
     const cursor = new Cursor(this.request())
     const events = await readAll(cursor)
     const head = cursor.head
-    return { events, head, unless: { match: writtenFilters(this.#blinded()), after: head } }
+    const { filters, rewriter } = this.#storedFilters()
+    const match = writtenFilters(rewriter?.forCondition(filters) ?? filters)
+    return { events, head, unless: { match, after: head } }
   }
 
   async explain(): Promise<{ plan: string; recordsTouched: number }> {

@@ -494,6 +494,7 @@ function sourceOf(source: BatchSource, native: EngineRead | undefined): BatchSou
   return {
     texts: source.texts,
     upcast: source.upcast,
+    envelopes: source.envelopes,
     text: (position, serial, reference) => source.text(position, serial, reference),
     event: (position) => source.event(position),
     previousLinks(positions) {

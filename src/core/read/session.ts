@@ -1,9 +1,5 @@
 // The state that all reads of an open store share: the engine, buffers for results, and whether the store is closed.
 
-import type { DataKeys } from '../../personal/codec/envelope.js'
-import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
-import type { PersonalData } from '../../personal/read/personal-data.js'
-import type { RequiredFields } from '../../schemas/payloads/required-fields.js'
 import type { Checkpoint } from '../../types/index.js'
 import { lendSlab, type NativeSource, type NativeStore } from '../addon/binding.js'
 import type { Engine } from '../addon/engine.js'
@@ -11,6 +7,7 @@ import { checkpointOf } from '../codec/checkpoint.js'
 import { closed, fromNative, hasCode } from '../errors/errors.js'
 import { Health } from '../health/health.js'
 import { clearInterval, platform, setInterval, type Weak, weakRef } from '../loop/platform.js'
+import type { PayloadHook } from '../payload-hook.js'
 import type { BatchSource } from './batch.js'
 import type { CheckedFilter } from './checked-filter.js'
 import type { Conversion } from './conversion.js'
@@ -18,6 +15,7 @@ import { KnownConversions } from './known-conversions.js'
 import { PointReads } from './point-reads.js'
 import { ReadTurns } from './read-turns.js'
 import { type FileHolder, retire } from './retiring.js'
+import type { Decoding } from './source.js'
 import { SharedSource, selfContainedSource } from './source.js'
 import { querySpec } from './spec.js'
 import { AddonWakeUps, type WakeUps } from './wake-ups.js'
@@ -49,12 +47,8 @@ export class Session {
   catchUp: ((purpose?: 'read') => Promise<void>) | undefined
   /** Set where reads do not catch up: in a server, which does so once for each request, and to inspect one copy. */
   readsOwnCopy = false
-  /** Set if the store encrypts. */
-  keys: DataKeys | undefined
-  /** The declarations of personal data. They are set when the store's context is created. */
-  declarations: KnownDeclarations | undefined
-  /** Set if the program has given the store schemas. */
-  requiredFields: RequiredFields | undefined
+  /** Set with `useHook()`. */
+  hook: PayloadHook | undefined
   readonly health = new Health()
   /** Limits the store's reads on the thread pool. It is undefined in a client, whose server limits them. */
   readonly turns: ReadTurns | undefined
@@ -62,6 +56,7 @@ export class Session {
   readonly #addon: NativeStore | undefined
   readonly #selfContainedSource: BatchSource | undefined
   conversions: KnownConversions
+  readonly #decoding: Decoding
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
   #closed = false
@@ -87,11 +82,12 @@ export class Session {
     this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.turns = this.#addon && new ReadTurns(true)
     this.conversions = new KnownConversions(upcast)
+    this.#decoding = { conversions: this.conversions, envelopes: undefined }
     // Windows cannot remove files that are in use, so events must not keep any.
     this.hasSelfContainedBatches =
       this.#addon === undefined || (platform === 'win32' && path !== undefined)
     this.#selfContainedSource = this.hasSelfContainedBatches
-      ? selfContainedSource(this.conversions)
+      ? selfContainedSource(this.#decoding)
       : undefined
     if (path !== undefined) this.#timer = Session.#checkFilesRegularly(weakRef(this))
   }
@@ -116,27 +112,21 @@ export class Session {
     this.renewSource()
   }
 
-  /** Undefined if no fact was ever declared as personal. */
-  get personal(): PersonalData | undefined {
-    return this.declarations?.personal
-  }
-
   /** The process's own options `formerly` and `upcast`. */
   get upcast(): Conversion | undefined {
     return this.conversions.own
   }
 
-  /** Call this when the store's context is created, so that other listeners see the new conversions. */
-  follow(declarations: KnownDeclarations): void {
-    const { conversions } = this
-    this.declarations = declarations
-    declarations.watch(() => conversions.setStored(declarations.history.conversions))
+  /** Call this before the first read. */
+  useHook(hook: PayloadHook): void {
+    this.hook = hook
+    this.#decoding.envelopes = hook.envelopes
   }
 
   /** Translates a program's filters to filters on the stored payloads. Every call that takes filters begins with this, or with `toKeep()`. */
   onStored(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
-    this.conversions.check(filters, argument, this.personal)
-    return this.conversions.withAllNames(filters, argument, this.personal)
+    this.conversions.check(filters, argument, this.hook?.filters)
+    return this.conversions.withAllNames(filters, argument, this.hook?.filters)
   }
 
   /**
@@ -144,14 +134,14 @@ export class Session {
    * has, so that another program's rename does not make them other filters. Each use adds those with `withOtherNames()`.
    */
   toKeep(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[] {
-    this.conversions.check(filters, argument, this.personal)
-    return this.conversions.withOwnNames(filters, argument, this.personal)
+    this.conversions.check(filters, argument, this.hook?.filters)
+    return this.conversions.withOwnNames(filters, argument, this.hook?.filters)
   }
 
   /** Extends filters that were stored or are running to all names that their fields have now. */
   withOtherNames(filters: readonly CheckedFilter[], argument = 'filter'): readonly CheckedFilter[] {
-    const all = this.conversions.withAllNames(filters, argument, this.personal)
-    return this.personal?.withOtherNames(all, argument) ?? all
+    const all = this.conversions.withAllNames(filters, argument, this.hook?.filters)
+    return this.hook?.filters?.withOtherNames(all, argument) ?? all
   }
 
   /** Packs a query for the events of filters that were stored or are running. */
@@ -238,7 +228,7 @@ export class Session {
 
   #shared(): SharedSource {
     this.#countRead()
-    this.#source ??= new SharedSource(this.addon.source(), this.conversions)
+    this.#source ??= new SharedSource(this.addon.source(), this.#decoding)
     return this.#source
   }
 

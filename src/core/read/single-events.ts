@@ -2,7 +2,6 @@
 // turn's time budget is spent, further reads wait for a later turn of the event loop. With `isCurrent`, a node first
 // catches up (current.ts).
 
-import { attachKeys } from '../../personal/read/event-keys.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import { fromNative } from '../errors/errors.js'
 import { withCallerStack } from '../errors/rejection.js'
@@ -210,11 +209,11 @@ function decodeOptional<E extends EventType>(
 
 /** Resolves with the event, after attaching its data key if it is encrypted. */
 function withKey<E extends EventType>(
-  { keys }: Session,
+  { hook }: Session,
   given: RecordedEvent | undefined,
 ): Promise<RecordedEvent<E> | undefined> {
   const event = given as RecordedEvent<E> | undefined
-  const attaching = keys && given && attachKeys(keys, [given])
+  const attaching = hook?.hasKeys && given ? hook.attachKeys([given]) : undefined
   return attaching === undefined ? Promise.resolve(event) : attaching.then(() => event)
 }
 

@@ -3,26 +3,36 @@
 import type { Bytes } from '../../types/index.js'
 import type { NativeSource } from '../addon/binding.js'
 import { fromNative, previousLinkLost } from '../errors/errors.js'
-import type { BatchSource } from './batch.js'
+import type { BatchSource, EnvelopeReader } from './batch.js'
 import type { Convert, KnownConversions } from './known-conversions.js'
 import { TextCache } from './texts.js'
+
+/** How a store turns stored payloads into those that its program reads. It must not refer to the store. */
+export interface Decoding {
+  readonly conversions: KnownConversions
+  envelopes: EnvelopeReader | undefined
+}
 
 /** The source that a store's events share. It lives, and keeps files open, as long as any of those events. */
 export class SharedSource implements BatchSource {
   readonly texts = new TextCache()
-  readonly #conversions: KnownConversions
+  readonly #decoding: Decoding
   readonly #native: NativeSource
   #isRetired = false
   /** The number of read steps in progress. */
   #steps = 0
 
-  constructor(native: NativeSource, conversions: KnownConversions) {
-    this.#conversions = conversions
+  constructor(native: NativeSource, decoding: Decoding) {
+    this.#decoding = decoding
     this.#native = native
   }
 
   get upcast(): Convert | undefined {
-    return this.#conversions.convert
+    return this.#decoding.conversions.convert
+  }
+
+  get envelopes(): EnvelopeReader | undefined {
+    return this.#decoding.envelopes
   }
 
   text(position: number, serial: number, reference: number): string {
@@ -74,10 +84,13 @@ export class SharedSource implements BatchSource {
 }
 
 /** Returns the source for self-contained batches. It holds no reference to the store. */
-export function selfContainedSource(conversions: KnownConversions | undefined): BatchSource {
+export function selfContainedSource(decoding: Decoding | undefined): BatchSource {
   return {
     get upcast() {
-      return conversions?.convert
+      return decoding?.conversions.convert
+    },
+    get envelopes() {
+      return decoding?.envelopes
     },
     texts: { get: neverAsked },
     text: neverAsked,

@@ -7,6 +7,7 @@
 import type { Bytes } from '../../types/index.js'
 import { type Weak, weakRef } from '../loop/platform.js'
 import { resultBudget } from '../loop/turn-budget.js'
+import type { EnvelopeReader } from '../read/batch.js'
 import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read/batch.js'
 import type { Convert } from '../read/known-conversions.js'
 import type { Texts } from '../read/texts.js'
@@ -25,6 +26,7 @@ const MIN_PRUNE_SIZE = 64
 class DetachableSource implements BatchSource {
   readonly texts: Texts
   readonly upcast: Convert | undefined
+  readonly envelopes: EnvelopeReader | undefined
   copies: ReadonlyMap<number, EventBatch> | undefined
   #source: BatchSource | undefined
   readonly #positions: Iterable<number>
@@ -34,6 +36,7 @@ class DetachableSource implements BatchSource {
   constructor(source: BatchSource, positions: Iterable<number>, bytes: Uint8Array | undefined) {
     this.texts = source.texts
     this.upcast = source.upcast
+    this.envelopes = source.envelopes
     this.#source = source
     this.#positions = positions
     this.#bytes = bytes

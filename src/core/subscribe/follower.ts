@@ -2,10 +2,10 @@
 // consumers are all built on it. Catching up and following live use the same code, which alternates between reading and
 // waiting, so the transition can neither skip nor repeat an event. See docs/internals/subscribe.md.
 
-import { isVaultError } from '../../personal/codec/envelope.js'
 import type { Checkpoint, EventType, RecordedEvent } from '../../types/index.js'
 import type { EngineRead } from '../addon/binding.js'
 import { positionOf } from '../codec/checkpoint.js'
+import { isVaultError } from '../codec/envelope-type.js'
 import { fromNative, isBucketUnavailable, isWriterUnavailable } from '../errors/errors.js'
 import { offAbort, onAbort } from '../loop/abort.js'
 import { wait } from '../loop/platform.js'
@@ -14,7 +14,7 @@ import type { Gap } from '../read/batch.js'
 import { type BatchPart, decodeParts } from '../read/batch.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { beforeRead } from '../read/current.js'
-import { eventRequest, selectionOf } from '../read/event-request.js'
+import { eventRequest } from '../read/event-request.js'
 import { MissedEvents } from '../read/missed.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { FileHolder } from '../read/retiring.js'
@@ -137,12 +137,11 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     this.id = session.wakeUps.newId()
     this.filters = filters
     this.#session = session
-    this.#select = selectionOf<E>(session, filters)
+    this.#select = session.hook?.filters?.selectionFor(filters)
     this.#signal = signal
     this.#removeHolder = session.addHolder(this)
-    this.#stopWatching = session.declarations?.watchFilters(
+    this.#stopWatching = session.hook?.watchFilters(
       filters,
-      (some) => session.withOtherNames(some, 'filter'),
       (renamed) => {
         this.filters = renamed
         this.#filtersChanged = true
@@ -220,7 +219,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       while (!this.#isClosed && !this.#session.closed) {
         this.#signal?.throwIfAborted()
         if (this.#filterError !== undefined) throw this.#filterError
-        if (this.#session.personal?.hasUnchecked(this.filters)) {
+        if (this.#session.hook?.filters?.hasUnchecked(this.filters)) {
           await wait(RETRY_MS)
           continue
         }
@@ -246,7 +245,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   /** Discards the current read, so that the next one starts from the same position with the new filters. */
   #restart(): void {
     this.#filtersChanged = false
-    this.#select = selectionOf<E>(this.#session, this.filters)
+    this.#select = this.#session.hook?.filters?.selectionFor(this.filters)
     this.#endCursor()
     this.#isLive = false
   }

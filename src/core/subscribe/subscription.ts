@@ -51,7 +51,7 @@ export function subscribe<E extends EventType>(
 ): Subscription<E> {
   const { session } = context
   const given = session.onStored(followedFilters(match, 'filter'), 'filter')
-  const filters = session.personal?.blind(given, 'filter', 'waits') ?? given
+  const filters = session.hook?.filters?.forFollower(given) ?? given
   const { start, partial, signal } = subscribeOptions(options)
   session.refuseIfClosed()
   const present = resolveStart(context, start)

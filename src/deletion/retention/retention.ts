@@ -39,6 +39,7 @@ import {
   type RuleRecords,
   ruleRecords,
 } from '../../folds/snapshots/rule-records.js'
+import { knownDeclarations, personalData } from '../../personal/hook.js'
 import type { Problem, Retention } from '../../types/index.js'
 import { DELETE_RULE, RELEASE_HOLD, RULE_DRY_RUN, SET_RULE } from '../calls.js'
 import { ExpiredSpace } from './expired-space.js'
@@ -92,13 +93,18 @@ export function retentionOf(context: StoreContext): Retention {
   async function set(rule: unknown, options: unknown): Promise<unknown> {
     const named = retentionRule(rule)
     const stored = session.toKeep(named.match, 'rule.match')
-    const match = session.personal?.forWriter(stored, 'rule.match', 'a retention rule', 'waits')
+    const match = personalData(session)?.forWriter(
+      stored,
+      'rule.match',
+      'a retention rule',
+      'waits',
+    )
     const checked = { ...named, match: match ?? stored }
     // `map()` and `forEach()` pass an index as the second argument.
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalidFilters(session, checked.match)
-    const whenChecked = () => session.declarations?.whenChecked(checked.match, 'rule.match')
+    const whenChecked = () => knownDeclarations(session)?.whenChecked(checked.match, 'rule.match')
     if (boolean(dryRun, 'options.dryRun')) {
       await order.run(async () => whenChecked())
       return { events: await writer.call(RULE_DRY_RUN, checked) }
@@ -363,7 +369,7 @@ export class RetentionRules {
 
   /** Encrypted values can turn up after a rule was set, as through an import. The rule would keep those events for ever. */
   #refuseIfEncrypted({ match }: CheckedRule): void {
-    const field = this.#session.personal?.encryptedFieldOf(match)
+    const field = personalData(this.#session)?.encryptedFieldOf(match)
     if (field === undefined) return
     const problem = `misses the events that have '${field}' encrypted. Change the rule so that it does not test that field, or delete it`
     throw invalidArgument('rule.match', problem)

@@ -48,7 +48,7 @@ export function advance<S>(
   packed: Buffer,
 ): Advance<S> | undefined {
   if (own === undefined || own.isUncacheable) return undefined
-  const events = PendingEvent.allIn(packed, input.key, offset + 1, context.session)
+  const events = PendingEvent.allIn(packed, input.key, offset + 1, context)
   if (events === undefined || isSkipped(fold, events) || !own.take()) return undefined
   // Commands are queuing for this entity, so its state is worth caching.
   own.admit()

@@ -4,6 +4,7 @@
 import { originalReceipt } from '../../core/append/idempotency.js'
 import { afterAppend, hasCode } from '../../core/errors/errors.js'
 import { allSpec } from '../../core/read/spec.js'
+import { dataKeys } from '../../personal/hook.js'
 import type { Executed, ExecutedOver, Receipt, RecordedEvent } from '../../types/index.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
@@ -83,7 +84,7 @@ function outcomeAfter<S>(
   const needed = stored && neededOf(input, stored)
   const isComplete = stored?.length === receipt.count && !stored.some(isRedacted)
   // Events that need neither data keys nor further filtering can do without a cursor.
-  const isPlain = context.session.keys === undefined && fold.decrypt !== false
+  const isPlain = dataKeys(context.session) === undefined && fold.decrypt !== false
   if (!needed || !isComplete || !isPlain || input.entity === undefined)
     return readAndApply(append, receipt, needed, isComplete)
   own?.entry.sizes.addAll(needed)

@@ -2,13 +2,12 @@
 // the output of the store's schemas. Ids, times, positions and hashes are not known yet.
 
 import { EVENT, METADATA_KIND, PAYLOAD_KIND } from '../../core/addon/layouts.js'
+import type { StoreContext } from '../../core/context.js'
 import { parseJson } from '../../core/loop/platform.js'
 import { eventMembers, storedBytes } from '../../core/read/event.js'
-import type { Session } from '../../core/read/session.js'
 import { syncResult } from '../../core/validate/options.js'
+import { fieldChecks } from '../../schemas/payloads/payload-schemas.js'
 import type { RecordedEvent } from '../../types/index.js'
-
-type Reading = Pick<Session, 'conversions' | 'requiredFields'>
 
 const UNREAD = Symbol('unread')
 /**
@@ -30,7 +29,7 @@ export class PendingEvent {
   readonly #end: number
   readonly #entity: string
   readonly #version: number
-  readonly #reading: Reading
+  readonly #context: StoreContext
   #fact: string | undefined
   #tags: readonly string[] | undefined
   #payload: unknown = UNREAD
@@ -50,13 +49,13 @@ export class PendingEvent {
     at: number,
     entity: string,
     version: number,
-    reading: Reading,
+    context: StoreContext,
   ) {
     this.#bytes = bytes
     this.#at = at
     this.#entity = entity
     this.#version = version
-    this.#reading = reading
+    this.#context = context
     let next = this.#startOf(EVENT.tagCount)
     for (let tags = this.#u32(EVENT.tagCount); tags > 0; tags--)
       next += 4 + bytes.readUInt32LE(next)
@@ -140,7 +139,7 @@ export class PendingEvent {
         ? undefined
         : this.#bytes.toString('utf8', this.#payloadAt, this.#end)
     this.#payload = kind === PAYLOAD_KIND.json ? parseJson(text as string) : text
-    const { conversions, requiredFields } = this.#reading
+    const { conversions } = this.#context.session
     const upcast = conversions.convert
     try {
       const newer = upcast && syncResult(upcast(this as unknown as RecordedEvent), 'options.upcast')
@@ -149,7 +148,7 @@ export class PendingEvent {
       this.#throwNotStored()
     }
     // The payload is the output of its schema, so only an upcast can have lost a field.
-    if (upcast && requiredFields?.missingIn(this.fact, this.#payload) !== undefined)
+    if (upcast && fieldChecks(this.#context)?.missingIn(this.fact, this.#payload) !== undefined)
       this.#throwNotStored()
     return this.#payload
   }
@@ -179,11 +178,11 @@ export class PendingEvent {
     packed: Buffer,
     entity: string,
     version: number,
-    reading: Reading,
+    context: StoreContext,
   ): PendingEvent[] | undefined {
     const events: PendingEvent[] = []
     for (let at = 0; at < packed.length;) {
-      const event = new PendingEvent(packed, at, entity, version + events.length, reading)
+      const event = new PendingEvent(packed, at, entity, version + events.length, context)
       if (event.#u32(EVENT.contentTypeLength) > 0) return undefined
       events.push(event)
       at = event.#end

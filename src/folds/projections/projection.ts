@@ -26,6 +26,7 @@ import { followedFilters } from '../../core/subscribe/options.js'
 import { strictMethods } from '../../core/validate/arity.js'
 import { boolean, optionalSignal, readFields } from '../../core/validate/options.js'
 import { progressListener } from '../../core/validate/progress.js'
+import { dataKeys } from '../../personal/hook.js'
 import { withheld } from '../../personal/read/impersonal.js'
 import { noteLiveKeys } from '../../personal/read/key-use.js'
 import { SkippedEvents } from '../../personal/read/skipped-events.js'
@@ -200,7 +201,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     if (!this.#context.session.closed) this.#context.session.native.catchUpNow()
     if (!this.#saved.isAtEpoch) await this.#refresh()
     if (this.#content.keys !== undefined && this.#end === undefined)
-      await refreshKeys(this.#context.session.keys, this.#content.keys)
+      await refreshKeys(dataKeys(this.#context.session), this.#content.keys)
     try {
       return await this.#reach(upTo, true, signal)
     } finally {
@@ -292,7 +293,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   async #follow({ signal, onProgress }: ProjectOptions): Promise<StopReason> {
     const { session } = this.#context
-    const stopListening = session.keys?.onErased((key) => {
+    const stopListening = dataKeys(session)?.onErased((key) => {
       if (this.#content.keys?.has(key)) this.#startRebuild()
     })
     let stopWatchingView: (() => void) | undefined

@@ -2,6 +2,7 @@
 // cache, so a failure to read one never fails a call.
 
 import type { StoreContext } from '../../core/context.js'
+import { dataKeys } from '../../personal/hook.js'
 import { noteKeys } from '../../personal/read/key-use.js'
 import type { EventType, Fold } from '../../types/index.js'
 import { cloneToFold } from '../cloning.js'
@@ -136,7 +137,8 @@ async function decoded(
   try {
     const copy = await loadCopy(state, key, bytes)
     if (copy === undefined || !isEncrypted) return copy && readCopy(copy)
-    const decrypted = session.keys && (await decryptState(wanted.key, copy, session.keys))
+    const keys = dataKeys(session)
+    const decrypted = keys && (await decryptState(wanted.key, copy, keys))
     const saved = decrypted && readCopy(decrypted)
     return decrypted && saved && { ...saved, keys: decrypted.keys }
   } catch {
@@ -242,7 +244,7 @@ async function snapshotOf<S, E extends EventType>(
   saved: StateWithKeys,
 ): Promise<FoldSnapshot<S> | undefined> {
   const { version: offset, revision, keys, unsaved = 0, position = -1, sizes } = saved
-  if (keys !== undefined) await refreshKeys(context.session.keys, keys)
+  if (keys !== undefined) await refreshKeys(dataKeys(context.session), keys)
   noteKeys(keys)
   const isCurrent = revision === (fold.revision ?? DEFAULT_REVISION)
   const state = isCurrent ? (saved.state as S) : fold.upgrade?.(saved.state, revision)

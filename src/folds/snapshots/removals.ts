@@ -6,6 +6,7 @@ import { keepsCopies } from '../../bucket/removal-mark.js'
 import type { NewValue } from '../../core/calls/writer.js'
 import type { WriterContext } from '../../core/context.js'
 import { randomBytes } from '../../core/loop/platform.js'
+import { personalData } from '../../personal/hook.js'
 
 /** The name of the `node` value that changes with each removal. */
 export const removalsOf = (entity: string): string =>
@@ -13,6 +14,6 @@ export const removalsOf = (entity: string): string =>
 
 /** Returns the values to write with such a removal, or before it. */
 export async function removalRecord(context: WriterContext, entity: string): Promise<NewValue[]> {
-  if (context.session.personal === undefined || !(await keepsCopies(context))) return []
+  if (personalData(context.session) === undefined || !(await keepsCopies(context))) return []
   return [{ kind: 'node', name: removalsOf(entity), value: randomBytes(8), dependsOn: -1 }]
 }

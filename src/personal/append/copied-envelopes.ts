@@ -2,11 +2,12 @@
 // from filters. A record that followed the append would be lost in a crash.
 
 import { EVENT, EVENT_FLAG } from '../../core/addon/layouts.js'
+import type { EncodedAppend } from '../../core/append/event-encoder.js'
 import type { Packer } from '../../core/codec/packer.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import type { EventNames } from '../codec/envelope.js'
 import type { FactField } from '../read/declaration-history.js'
-import type { OwningAppend } from './encrypted-conditions.js'
+import type {} from './encrypted-conditions.js'
 
 export interface Copy extends EventNames {
   /** The names of its clear fields. */
@@ -25,13 +26,8 @@ export interface CopyRecorder {
   recheck(fields: readonly FactField[]): Promise<void>
 }
 
-export interface CopyingAppend extends OwningAppend {
-  /** Must be awaited between storing the append and resolving it. */
-  afterStoring?: (() => Promise<void>) | undefined
-}
-
 export function recheckAfterStoring(
-  owner: CopyingAppend,
+  owner: EncodedAppend,
   recorder: CopyRecorder,
   unchecked: readonly FactField[],
 ): void {
@@ -49,14 +45,14 @@ export class CopiedEnvelopes {
   /** Whether the append that is being packed cannot wait. */
   isSynchronous = false
   /** The append that is being packed. */
-  owner: CopyingAppend = {}
+  owner: EncodedAppend = {}
   readonly #packer: Packer
-  readonly #store: { readonly copyRecorder?: CopyRecorder | undefined }
-  readonly #pending: (Copy & { readonly eventAt: number; readonly owner: CopyingAppend })[] = []
+  readonly #recorder: CopyRecorder
+  readonly #pending: (Copy & { readonly eventAt: number; readonly owner: EncodedAppend })[] = []
 
-  constructor(packer: Packer, store: { readonly copyRecorder?: CopyRecorder | undefined }) {
+  constructor(packer: Packer, recorder: CopyRecorder) {
     this.#packer = packer
-    this.#store = store
+    this.#recorder = recorder
   }
 
   get hasPending(): boolean {
@@ -66,7 +62,7 @@ export class CopiedEnvelopes {
   /** Notes the envelope of the event whose header is at `eventAt`. */
   add(copy: Copy, eventAt: number): void {
     this.hasAny = true
-    if (!this.#store.copyRecorder?.mayHide(copy.fact, copy.clear)) return
+    if (!this.#recorder.mayHide(copy.fact, copy.clear)) return
     if (this.isSynchronous)
       throw invalidArgument(
         'appendSync()',
@@ -84,8 +80,8 @@ export class CopiedEnvelopes {
 
   /** Refuses the appends if the record fails. Nothing may be packed until this resolves. */
   async recordAll(): Promise<void> {
-    const [copies, recorder] = [this.#pending.splice(0), this.#store.copyRecorder]
-    if (copies.length === 0 || recorder === undefined) return
+    const [copies, recorder] = [this.#pending.splice(0), this.#recorder]
+    if (copies.length === 0) return
     try {
       const unchecked = await recorder.record(copies)
       for (const owner of new Set(copies.map((copy) => copy.owner)))

@@ -2,6 +2,7 @@
 // encrypted field would always pass. A condition on a searchable field is therefore rewritten as a search of the blind
 // index, and conditions on other encrypted fields are rejected.
 
+import type { EncodedAppend } from '../../core/append/event-encoder.js'
 import { refuseAppend } from '../../core/append/packed.js'
 import { memberPath } from '../../core/codec/json.js'
 import type { Packer } from '../../core/codec/packer.js'
@@ -12,20 +13,13 @@ import type { KnownDeclarations } from '../read/known-declarations.js'
 import type { PersonalData } from '../read/personal-data.js'
 
 /** The append that a condition or an envelope belongs to. */
-export interface OwningAppend {
-  /** Set if a key lookup or search failed. The append is then rejected with this error, unless it is a duplicate. */
-  refusal?: unknown
-  /** The option `signal`, which is validated together with the other options. */
-  signal?: AbortSignal | undefined
-}
-
 interface Search {
   readonly filters: readonly CheckedFilter[]
   /** The offset of the condition's `after`. */
   readonly afterAt: number
   /** The offset of its append. */
   readonly appendAt: number
-  readonly owner: OwningAppend
+  readonly owner: EncodedAppend
 }
 
 export class EncryptedConditions {
@@ -33,7 +27,7 @@ export class EncryptedConditions {
   readonly #declarations: KnownDeclarations
   #searches: Search[] = []
   #unchecked: (Search & { readonly argument: string })[] = []
-  #owner: OwningAppend = {}
+  #owner: EncodedAppend = {}
   #appendAt = 0
   /** The filters in the conditions of the append that is being packed. */
   #filters: { readonly filter: CheckedFilter; readonly argument: string }[] = []
@@ -56,7 +50,7 @@ export class EncryptedConditions {
     return this.#unchecked.length > 0
   }
 
-  beginAppend(owner: OwningAppend, at: number): void {
+  beginAppend(owner: EncodedAppend, at: number): void {
     this.#appendAt = at
     if (owner === this.#owner) return
     this.#owner = owner

@@ -3,6 +3,13 @@
 // place in the order of appends.
 
 import { EVENT, EVENT_FLAG, PAYLOAD_KIND } from '../../core/addon/layouts.js'
+import type {
+  EncodedAppend,
+  EncodedEvent,
+  EnvelopeWriter,
+  PayloadWriter,
+} from '../../core/append/event-encoder.js'
+import { ENVELOPE_TYPE, JSON_ENVELOPE_TYPE } from '../../core/codec/envelope-type.js'
 import { memberPath } from '../../core/codec/json.js'
 import type { Packer } from '../../core/codec/packer.js'
 import {
@@ -23,16 +30,15 @@ import {
   type DataKey,
   type DataKeys,
   ENVELOPE_MEMBER,
-  ENVELOPE_TYPE,
   type EventNames,
-  JSON_ENVELOPE_TYPE,
   writeHeader,
 } from '../codec/envelope.js'
+import { isIndexTag } from '../codec/index-tags.js'
 import type { ClearFields, FactField } from '../read/declaration-history.js'
 import { type DeclaredFact, withFormerNames } from '../read/declarations.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import type { PersonalData } from '../read/personal-data.js'
-import { EncryptedConditions, type OwningAppend } from './encrypted-conditions.js'
+import { EncryptedConditions } from './encrypted-conditions.js'
 import {
   declaredSubject,
   type EncryptOption,
@@ -59,20 +65,6 @@ export interface Encryption {
   readonly isLimited: boolean
 }
 
-/** An event that is to be encrypted. */
-export interface PlainEvent extends EventNames {
-  readonly encrypt: unknown
-  readonly contentType: unknown
-  readonly payload: unknown
-  readonly metadata: unknown
-}
-
-/** The part of `EventPacker` that envelopes need. */
-export interface PayloadWriter extends NamedEvent {
-  /** Returns a payload as JSON text, or undefined if it is not an object. */
-  objectText(payload: unknown, kind: number): string | undefined
-}
-
 /** An envelope in the buffer, between `from` and `to`, that still holds plaintext. */
 interface PendingEnvelope extends EventNames {
   readonly subject: string
@@ -81,7 +73,7 @@ interface PendingEnvelope extends EventNames {
   /** Where its base64 will end, if it is a member of a JSON object. The base64 also begins at `from`. */
   readonly textEnd: number | undefined
   readonly eventAt: number
-  readonly owner: OwningAppend
+  readonly owner: EncodedAppend
   /** What the store must record before it has the envelope, so that no filter misses it. Usually undefined. */
   readonly records: readonly FilterRecord[] | undefined
 }
@@ -92,7 +84,7 @@ type FilterRecord = { readonly contested: FactField } | { readonly undeclared: C
 /** Describes a payload without revealing its content. */
 const typeOf = (payload: unknown): string => `a value of the type ${typeof payload}`
 
-export class EnvelopePacker {
+export class EnvelopePacker implements EnvelopeWriter {
   /** Whether the append that is being packed cannot wait for the vault. */
   isSynchronous = false
   /** Whether the append that is being packed has an envelope. */
@@ -102,7 +94,7 @@ export class EnvelopePacker {
   readonly #encryption: Encryption
   readonly #declarations: KnownDeclarations
   #pending: PendingEnvelope[] = []
-  #owner: OwningAppend = {}
+  #owner: EncodedAppend = {}
   // The remaining fields describe the event that is being packed.
   #subject = ''
   #key: DataKey | undefined
@@ -129,9 +121,12 @@ export class EnvelopePacker {
     return this.#pending.length > 0 || this.conditions.hasSearches || this.conditions.hasUnchecked
   }
 
-  /** The tags that the event gets for the blind index, if its fact is declared. */
-  get indexTags(): readonly string[] | undefined {
-    return this.#indexTags
+  /** Adds the event's entries in the blind index. Entries that the caller has copied from another event are dropped. */
+  tagsFor(given: unknown): unknown {
+    const indexTags = this.#indexTags
+    if (indexTags !== undefined && Array.isArray(given))
+      return [...given.filter((tag) => !isIndexTag(tag)), ...indexTags]
+    return given === undefined ? indexTags : given
   }
 
   /** Whether `end()` writes the payload, so that the caller need not. */
@@ -149,7 +144,7 @@ export class EnvelopePacker {
   }
 
   /** Begins an append, or continues one that has paused. */
-  beginAppend(owner: OwningAppend, at: number): void {
+  beginAppend(owner: EncodedAppend, at: number): void {
     this.#owner = owner
     this.hasAny = false
     this.conditions.beginAppend(owner, at)
@@ -170,7 +165,8 @@ export class EnvelopePacker {
   /**
    * Decides how an event is encrypted, and writes the content type of its envelope. Returns the kind of its payload.
    */
-  writeType(plain: PlainEvent, declared: DeclaredFact | undefined, writer: PayloadWriter): number {
+  writeType(plain: EncodedEvent, writer: PayloadWriter): number {
+    const declared = this.#declarations.personal?.facts.get(plain.fact)
     if (this.isSynchronous) throw mayWait(`${writer.argument}.${declared ? 'fact' : 'encrypt'}`)
     const { encrypt, payload } = plain
     const option = encrypt === undefined ? undefined : readEncryptOption(encrypt, writer)
@@ -200,7 +196,7 @@ export class EnvelopePacker {
 
   #applyOption(
     { except }: EncryptOption,
-    { fact }: PlainEvent,
+    { fact }: EncodedEvent,
     isJson: boolean,
     event: NamedEvent,
   ): void {
@@ -219,7 +215,7 @@ export class EnvelopePacker {
   #applyDeclaration(
     declared: DeclaredFact,
     option: EncryptOption | undefined,
-    plain: PlainEvent,
+    plain: EncodedEvent,
     event: NamedEvent,
   ): void {
     const { except, searchable } = declared

@@ -1,18 +1,13 @@
 // Checks the payloads that a store does not encrypt itself: envelopes that are appended as they are, for example by an
 // import, and personal data from a caller without keys. Plaintext is refused, because it would survive an erasure.
 
+import { ENVELOPE_TYPE, isEnvelopeType } from '../../core/codec/envelope-type.js'
 import { isRawJson } from '../../core/codec/json.js'
 import { isRecord } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { parseJson } from '../../core/loop/platform.js'
 import { isUint8 } from '../../core/validate/bytes.js'
-import {
-  ENVELOPE_MEMBER,
-  ENVELOPE_TYPE,
-  isEnvelopeType,
-  splitJson,
-  subjectOf,
-} from '../codec/envelope.js'
+import { ENVELOPE_MEMBER, splitJson, subjectOf } from '../codec/envelope.js'
 import { MARKER_PREFIX } from '../codec/index-tags.js'
 import { clearNames, type DeclaredFact, namesOf } from '../read/declarations.js'
 

@@ -3,20 +3,16 @@
 // from filters, and their conditions must still see all events.
 
 import { eventBounds } from '../../core/addon/binding.js'
+import type { EncodedAppend } from '../../core/append/event-encoder.js'
 import { markAt, refuseAppend, setMark } from '../../core/append/packed.js'
 import { eventsOf, unpack } from '../../core/append/packed-events.js'
+import { isEnvelopeType } from '../../core/codec/envelope-type.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
-import { isEnvelopeType } from '../codec/envelope.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
-import {
-  type Copy,
-  type CopyingAppend,
-  type CopyRecorder,
-  recheckAfterStoring,
-} from './copied-envelopes.js'
+import { type Copy, type CopyRecorder, recheckAfterStoring } from './copied-envelopes.js'
 import { checkEnvelope } from './raw-envelopes.js'
 
-export interface RenewableAppend extends CopyingAppend {
+export interface RenewableAppend extends EncodedAppend {
   /** Its conditions that test a payload. */
   conditions?: { readonly filters: readonly CheckedFilter[]; readonly argument: string }[]
   /** The fields, each with its fact, for which its envelopes have been examined. */
@@ -25,7 +21,7 @@ export interface RenewableAppend extends CopyingAppend {
 
 export interface Renewing {
   readonly declarations: KnownDeclarations
-  readonly copyRecorder: CopyRecorder | undefined
+  readonly copyRecorder: CopyRecorder
 }
 
 /** Gives each append the mark of the current declaration. One that fails a check is refused, and gets a `refusal`. */
@@ -59,7 +55,6 @@ async function recordHidden(
   packed: Uint8Array,
   owner: RenewableAppend,
 ): Promise<void> {
-  if (copyRecorder === undefined) return
   const append = Buffer.from(packed.buffer, packed.byteOffset, packed.length)
   const [copies, examined] = [[] as Copy[], new Set(owner.examined)]
   for (const event of eventsOf(append, eventBounds(append)).map(unpack)) {

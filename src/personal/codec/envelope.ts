@@ -15,9 +15,6 @@ import { KEY_BYTES } from '../../core/validate/secrets.js'
 import { wellFormed } from '../../core/validate/text.js'
 import { NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
 
-export const ENVELOPE_TYPE = 'application/vnd.tetralog.encrypted'
-/** The content type of a JSON object that has clear members, and the envelope in base64 as a further member. */
-export const JSON_ENVELOPE_TYPE = `${ENVELOPE_TYPE}+json`
 export const ENVELOPE_MEMBER = '$encrypted'
 
 /** The vault's own entities, whose names cannot be used as subjects. */
@@ -27,9 +24,6 @@ export const ERROR_KEYS = '$error-key:'
 
 const VERSION = 1
 const SUBJECT_MAX_BYTES = 255
-
-export const isEnvelopeType = (contentType: unknown): boolean =>
-  contentType === ENVELOPE_TYPE || contentType === JSON_ENVELOPE_TYPE
 
 /** Whether a text can be the name of an entity in the vault. */
 const isName = (text: string): boolean => text !== '' && !text.includes('\0') && !text.endsWith('*')
@@ -305,15 +299,4 @@ export interface DataKeys {
   /** Calls back after a key was erased, until the returned function is called. */
   onErased(listener: (key: DataKey) => void): () => void
   close(): void
-}
-
-/** Errors that came from a vault. They must not be mistaken for an outage of the store's own writer. */
-export const vaultErrors: WeakSet<object> = new WeakSet()
-
-export const isVaultError = (error: unknown): boolean => vaultErrors.has(error as object)
-
-/** Creates the error for an operation that needs the option `encryption`. */
-export function encryptionMissing(what: string, subject?: string): TetralogError {
-  const message = `${what} needs the vault and its keys: open the store with the option encryption: { keys, vault }.`
-  return Object.assign(keyError('missing', message, subject), { needsEncryption: true })
 }

@@ -6,8 +6,5 @@ export const MARKER_PREFIX = '$searchable:'
 /** Marks the events that record an erasure. It sorts after the index's tags, so a search for it decodes no entry. */
 export const ERASURE_TAG = '$subject-erased'
 
-/** Marks the imported copy of a redacted event. */
-export const REDACTED_TAG = '$redacted'
-
 export const isIndexTag = (tag: unknown): boolean =>
   typeof tag === 'string' && (tag.startsWith(ENTRY_PREFIX) || tag.startsWith(MARKER_PREFIX))

@@ -7,8 +7,10 @@ import { afterAppend, hasCode, invalidArgument } from '../../core/errors/errors.
 import type { Session } from '../../core/read/session.js'
 import type { Copy, CopyRecorder } from '../append/copied-envelopes.js'
 import { subjectOf } from '../codec/envelope.js'
+import { dataKeys } from '../hook.js'
 import type { ClearFields, FactField } from '../read/declaration-history.js'
 import { clearNames, namesOf } from '../read/declarations.js'
+import type { KnownDeclarations } from '../read/known-declarations.js'
 import { fieldsInEnvelope } from '../read/payloads.js'
 import { DECLARE_PERSONAL } from './calls.js'
 
@@ -16,8 +18,8 @@ import { DECLARE_PERSONAL } from './calls.js'
 type Examined = Copy & { readonly secret: readonly string[] | undefined }
 
 export function copyRecorderOf(
-  { session, queue: { declarations }, writer }: Pick<StoreContext, 'session' | 'queue' | 'writer'>,
-  isLimited: boolean,
+  { session, writer, access: { isLimited } }: StoreContext,
+  declarations: KnownDeclarations,
 ): CopyRecorder {
   /** Returns the clear fields of a personal fact that an envelope lacks. Such a field is usually just optional. */
   const absentFields = (fact: string, clear: readonly string[]): string[] | undefined => {
@@ -80,7 +82,8 @@ export function copyRecorderOf(
   return { absentFields, mayHide, record, recheck }
 }
 
-async function examined({ keys }: Session, copies: readonly Copy[]): Promise<Examined[]> {
+async function examined(session: Session, copies: readonly Copy[]): Promise<Examined[]> {
+  const keys = dataKeys(session)
   const subjects = copies.map(({ envelope }) => subjectOf(envelope, 0, envelope.length))
   const wanted = [...new Set(subjects)].filter((subject) => subject !== undefined)
   const fetched = (await keys?.fetch(wanted).catch(() => undefined)) ?? []

@@ -23,6 +23,7 @@ import type { StateLog } from '../../core/state/state-log.js'
 import { suggest } from '../../core/validate/suggestion.js'
 import { wellFormed } from '../../core/validate/text.js'
 import { deletionReading } from '../../deletion/deletions.js'
+import { knownDeclarations } from '../hook.js'
 import { DECLARATION } from '../read/clear-data.js'
 import {
   type ClearFields,
@@ -82,7 +83,7 @@ export class DeclarationRecord {
   }
 
   get #history(): DeclarationHistory {
-    return this.#context().queue.declarations.history
+    return knownDeclarations(this.#context().queue).history
   }
 
   /** Call this before the first append. */
@@ -133,7 +134,7 @@ export class DeclarationRecord {
       backoff: [RELOAD_MS, 30_000],
       ignoresWakeUpsInBackoff: true,
     })
-    queue.declarations.watch(() => task.wake())
+    knownDeclarations(queue).watch(() => task.wake())
     void task.run(async () => {
       if (session.closed || this.#history.unchecked.length === 0) return Number.POSITIVE_INFINITY
       await this.reload()
@@ -156,7 +157,7 @@ export class DeclarationRecord {
   #publish(text: string): void {
     const { addon, queue } = this.#context()
     addon.setDeclaration(text, new DeclarationHistory(text).revision)
-    queue.declarations.setHistory(text)
+    knownDeclarations(queue).setHistory(text)
   }
 
   async declare(request: DeclareRequest): Promise<void> {

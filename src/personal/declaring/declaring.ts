@@ -7,6 +7,8 @@ import { hasCode, invalidArgument } from '../../core/errors/errors.js'
 import { Task } from '../../core/loop/task.js'
 import { newestPosition } from '../../core/read/session.js'
 import { wellFormed } from '../../core/validate/text.js'
+import { programSchemas } from '../../schemas/payloads/payload-schemas.js'
+import { dataKeys, knownDeclarations } from '../hook.js'
 import { howToDeclare, type StoredInClear } from '../read/clear-data.js'
 import { clearNames } from '../read/declarations.js'
 import { ARGUMENT, DECLARE_PERSONAL, ENCRYPT_DROPPED, STOP_ENCRYPTING } from './calls.js'
@@ -30,13 +32,10 @@ import { recordEncryptOption, surveyUndeclared } from './undeclared-envelopes.js
  */
 export async function recordOwnDeclaration(
   store: StoreContext,
-  isGiven = store.queue.declarations.own.size > 0,
+  isGiven = knownDeclarations(store.queue).own.size > 0,
 ): Promise<void> {
-  const {
-    session,
-    writer,
-    queue: { declarations },
-  } = store
+  const { session, writer } = store
+  const declarations = knownDeclarations(session)
   const { own, ownClear } = declarations
   recordContestedFields(store)
   recordEncryptOption(store)
@@ -55,7 +54,7 @@ export async function recordOwnDeclaration(
   await findStored().catch(() => {})
   refuseUndeclaredSchemas(store)
   if (!store.access.maySaveState) return
-  if (session.keys !== undefined) {
+  if (dataKeys(session) !== undefined) {
     checkInBackground(store)
     await surveyUndeclared(store)
   }
@@ -110,8 +109,9 @@ export async function recordOwnDeclaration(
 }
 
 /** Refuses at the start what the first append of a fact would be refused. */
-function refuseUndeclaredSchemas({ queue: { declarations, schemas } }: StoreContext): void {
-  const { own, personal, clearData } = declarations
+function refuseUndeclaredSchemas({ queue }: StoreContext): void {
+  const schemas = programSchemas(queue)
+  const { own, personal, clearData } = knownDeclarations(queue)
   if (own.size === 0 || clearData === undefined || schemas === undefined) return
   const facts = schemas.facts.filter(
     (fact) => !personal?.facts.has(fact) && !clearData.allows(fact) && schemas.needsPlaintext(fact),
@@ -129,8 +129,8 @@ function refuseUndeclaredSchemas({ queue: { declarations, schemas } }: StoreCont
  */
 function recordContestedFields(store: StoreContext): void {
   const { queue, writer, access } = store
-  queue.declarations.onContested = async (found) => {
-    const [[fact, field], { history }] = [found, queue.declarations]
+  knownDeclarations(queue).onContested = async (found) => {
+    const [[fact, field], { history }] = [found, knownDeclarations(queue)]
     const newest = history.versionsOf(fact).at(-1)
     if (newest !== undefined && !clearNames(newest).includes(field))
       return writer.call(ENCRYPT_DROPPED, found)
@@ -150,7 +150,7 @@ export async function stopEncrypting(
   given: unknown,
 ): Promise<void> {
   const fact = wellFormed(given, 'fact')
-  if (queue.declarations.own.has(fact))
+  if (knownDeclarations(queue).own.has(fact))
     throw invalidArgument(
       'fact',
       `is '${fact}', which this process still declares: first remove it from encryption.personal in every program`,

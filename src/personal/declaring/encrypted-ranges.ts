@@ -9,6 +9,7 @@ import { Mutex } from '../../core/loop/mutex.js'
 import { checkStrings } from '../../core/read/filter.js'
 import { decodeRecord, encodeRecord } from '../../core/state/records.js'
 import { integer } from '../../core/validate/options.js'
+import { knownDeclarations } from '../hook.js'
 import { clearNames, type DeclaredFact } from '../read/declarations.js'
 import type { EncryptedRanges, Protection } from './calls.js'
 import { longest, type PositionRange, union } from './ranges.js'
@@ -61,7 +62,7 @@ export class EncryptedRangesRecord {
    */
   #enforced(protection: Protection): PositionRange[] {
     const [{ fact }, { queue, addon }] = [protection, this.#context()]
-    const { history, own, hasCopiedEnvelopes } = queue.declarations
+    const { history, own, hasCopiedEnvelopes } = knownDeclarations(queue)
     const newest = addon.newest()
     if (hasCopiedEnvelopes || addon.hasUnverified()) return []
     const after = this.enforcedAfter.get(fact)
@@ -73,7 +74,7 @@ export class EncryptedRangesRecord {
 
   async add({ fact, subject, clear, ranges, includesCopies }: EncryptedRanges): Promise<void> {
     const { addon, queue } = this.#context()
-    if (!queue.declarations.history.inForce.has(fact)) return
+    if (!knownDeclarations(queue).history.inForce.has(fact)) return
     const position = (value: number) => integer(value, 'ranges', -1, addon.newest())
     const protection = {
       fact,
@@ -108,7 +109,7 @@ export class EncryptedRangesRecord {
    * events in those ranges once.
    */
   async close(): Promise<void> {
-    const { inForce } = this.#context().queue.declarations.history
+    const { inForce } = knownDeclarations(this.#context().queue).history
     await Promise.allSettled(
       Array.from(inForce, async ([fact, declared]) => {
         const protection = protectionOf(fact, declared)

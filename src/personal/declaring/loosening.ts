@@ -14,6 +14,7 @@ import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import { LogQuery } from '../../core/read/query.js'
 import type { Session } from '../../core/read/session.js'
 import type { Window } from '../../core/read/window.js'
+import { knownDeclarations } from '../hook.js'
 import type { DeclarationHistory, FactField, FieldFindings } from '../read/declaration-history.js'
 import { clearNames, type Declarations, namesOf, searchableNames } from '../read/declarations.js'
 import { findEncrypted } from '../read/encrypted-fields.js'
@@ -79,7 +80,7 @@ export async function finishCheck(
  * event.
  */
 export async function checkLoosening({ session, queue }: StoreContext): Promise<FieldFindings> {
-  const { own, history } = queue.declarations
+  const { own, history } = knownDeclarations(queue)
   const findings = { encrypted: [] as FactField[], unchecked: [] as FactField[] }
   for (const [fact, given] of own) {
     const newest = history.latestVersionsOf(fact).at(-1)
@@ -175,7 +176,7 @@ export async function isEncrypted(
  * the process that declared a field may exit before it has read all events.
  */
 export function checkInBackground({ session, queue, writer }: StoreContext): void {
-  const { declarations } = queue
+  const declarations = knownDeclarations(queue)
   const text =
     'The stored events could not be checked for a field that is new in except, so filters on it wait or are refused. It will try again:'
   const task = new Task({

@@ -7,6 +7,7 @@ import { hasCode, invalidArgument, isStateLost } from '../../core/errors/errors.
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
 import { decodeRecord } from '../../core/state/records.js'
 import { ruleRecords } from '../../folds/snapshots/rule-records.js'
+import { knownDeclarations } from '../hook.js'
 import type { ClearFields, DeclarationHistory, FactField } from '../read/declaration-history.js'
 import { PersonalData } from '../read/personal-data.js'
 import { ARGUMENT } from './calls.js'
@@ -19,21 +20,21 @@ type SavedFilters = readonly [owner: string, filters: readonly CheckedFilter[]]
  * on.
  */
 export async function checkTightening(store: StoreContext): Promise<void> {
-  const { own, history } = store.queue.declarations
+  const { own, history } = knownDeclarations(store.queue)
   if (history.includes(own)) return
   await refuseBrokenFilters(store, history, new PersonalData(own, history.declaring(own)))
 }
 
 /** Rejects if a saved filter would miss the first event that has this field encrypted. */
 export function checkFirstEncrypted(store: Context, found: FactField): Promise<void> {
-  const { history } = store.queue.declarations
+  const { history } = knownDeclarations(store.queue)
   const after = new PersonalData(new Map(), history.withFindings({ encrypted: [found] }))
   return refuseBrokenFilters(store, history, after)
 }
 
 /** Rejects if a saved filter would miss the first envelope of a fact that is not personal. */
 export function checkFirstUndeclared(store: Context, found: ClearFields): Promise<void> {
-  const { history } = store.queue.declarations
+  const { history } = knownDeclarations(store.queue)
   const after = new PersonalData(new Map(), history.withUndeclared([found]))
   return refuseBrokenFilters(store, history, after, 'events.encrypt')
 }

@@ -1,6 +1,7 @@
 // Records the envelopes that no declaration describes: those of the option `encrypt`, and those that an earlier release has
 // stored. copy-recorder.ts records copies. Filters that would miss them are refused from then on.
 
+import { JSON_ENVELOPE_TYPE } from '../../core/codec/envelope-type.js'
 import { memberPath } from '../../core/codec/json.js'
 import type { StoreContext } from '../../core/context.js'
 import { invalidArgument } from '../../core/errors/errors.js'
@@ -9,7 +10,8 @@ import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import { LogQuery } from '../../core/read/query.js'
 import type { Session } from '../../core/read/session.js'
 import type { Window } from '../../core/read/window.js'
-import { ENVELOPE_MEMBER, JSON_ENVELOPE_TYPE } from '../codec/envelope.js'
+import { ENVELOPE_MEMBER } from '../codec/envelope.js'
+import { knownDeclarations } from '../hook.js'
 import type { ClearFields } from '../read/declaration-history.js'
 import { DECLARE_PERSONAL } from './calls.js'
 import { isEncrypted } from './loosening.js'
@@ -18,7 +20,7 @@ import { checkFirstUndeclared } from './tightening.js'
 
 /** Makes this process tell the writer before the option `encrypt` first hides a field of a fact. */
 export function recordEncryptOption(store: StoreContext): void {
-  store.queue.declarations.onUndeclared = async (found) => {
+  knownDeclarations(store.queue).onUndeclared = async (found) => {
     // One tenant must not be able to stop the filters of all others.
     if (store.access.isLimited)
       throw invalidArgument(
@@ -36,7 +38,7 @@ export function recordEncryptOption(store: StoreContext): void {
  * have left no record. It resolves after the first attempt.
  */
 export async function surveyUndeclared({ session, queue, writer }: StoreContext): Promise<void> {
-  const { declarations } = queue
+  const declarations = knownDeclarations(queue)
   if (declarations.history.isSurveyed) return
   const text =
     'The store has not recorded which facts have encrypted events, so filters may miss them. It will try again:'

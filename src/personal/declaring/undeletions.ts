@@ -11,6 +11,7 @@ import { setTimeout } from '../../core/loop/platform.js'
 import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import type { Session } from '../../core/read/session.js'
 import { isOutdated } from '../../folds/snapshots/outdated.js'
+import { knownDeclarations } from '../hook.js'
 import type { FactField } from '../read/declaration-history.js'
 
 export const UNDELETING = 'undeleting'
@@ -46,7 +47,7 @@ export class Undeletions {
   /** Runs an undeletion, and marks the fields of the facts that it has restored as unchecked. */
   run<T>(undelete: () => Promise<T>): Promise<T> {
     const { state, addon, queue } = this.#context()
-    if (queue.declarations.history.facts.length === 0) return undelete()
+    if (knownDeclarations(queue).history.facts.length === 0) return undelete()
     return this.#mutex.run(async () => {
       const epoch = (await this.#savedEpoch()) ?? addon.deletionEpoch
       await state.set('node', UNDELETING, Buffer.from(String(epoch)), -1)
@@ -66,7 +67,7 @@ export class Undeletions {
    */
   async recover(): Promise<void> {
     const { info, session, queue } = this.#context()
-    if (session.closed || queue.declarations.history.assumedClear.length === 0) return
+    if (session.closed || knownDeclarations(queue).history.assumedClear.length === 0) return
     const finishing = this.#mutex
       .run(async () => {
         const epoch = await this.#savedEpoch()
@@ -92,7 +93,7 @@ export class Undeletions {
 
   async #finish(epoch: number): Promise<void> {
     const { session, state, addon, queue } = this.#context()
-    const { assumedClear } = queue.declarations.history
+    const { assumedClear } = knownDeclarations(queue).history
     const restored = await fieldsChangedSince(session, assumedClear, addon.newest(), epoch)
     if (restored.length > 0) await this.#markUnchecked(restored)
     await state.set('node', UNDELETING, undefined, -1)

@@ -2,6 +2,7 @@
 
 import { withFields } from '../../core/append/event-packer.js'
 import { appendOnce } from '../../core/append/idempotency.js'
+import { encryptionMissing } from '../../core/codec/envelope-type.js'
 import type { StoreContext } from '../../core/context.js'
 import { describe, isRecord } from '../../core/errors/describe.js'
 import { fromData } from '../../core/errors/error-data.js'
@@ -11,8 +12,9 @@ import { stringifyJson } from '../../core/loop/platform.js'
 import { demand } from '../../core/permissions.js'
 import { boolean, readFields } from '../../core/validate/options.js'
 import type { Erased, NewEvent, Receipt } from '../../types/index.js'
-import { checkSubject, encryptionMissing } from '../codec/envelope.js'
+import { checkSubject } from '../codec/envelope.js'
 import { ERASURE_TAG } from '../codec/index-tags.js'
+import { dataKeys } from '../hook.js'
 import { CHECK_ERASURE, MAX_CHECKED } from '../vault/calls.js'
 import { KeyCache } from '../vault/key-cache.js'
 import { inVault } from '../vault/vault.js'
@@ -89,7 +91,8 @@ export async function rewrap(store: StoreContext): Promise<void> {
 
 function keysOf({ session }: StoreContext, call: string): KeyCache {
   session.refuseIfClosed()
-  if (session.keys instanceof KeyCache) return session.keys
+  const keys = dataKeys(session)
+  if (keys instanceof KeyCache) return keys
   throw encryptionMissing(call)
 }
 

@@ -10,6 +10,7 @@ import { readEvents } from '../../core/read/by-position.js'
 import { READ_UNPURGED, type Unpurged } from '../../deletion/calls.js'
 import { tablesWithSubjects } from '../../sql/projection/outdated.js'
 import type { Erased, ErasureReason, Receipt } from '../../types/index.js'
+import { knownDeclarations, personalData } from '../hook.js'
 import type { VaultGate } from '../vault/gate.js'
 import { AWAIT_COPY } from './awaited-copies.js'
 import { COPIES_UNTIL, JOURNAL_UNTIL, NOTE_PLAINTEXT_GONE } from './expiring-copies.js'
@@ -100,7 +101,7 @@ export async function proveErasure(
     ...(!isSearched && { readable: 'unknown' }),
     ...(isSearched && count > 0 && { readable: count, readableEvents: listed }),
     ...(isSearched && count === 0 && search.needsCompaction && { needsCompaction: true }),
-    ...(store.access.isLimited && store.session.personal && { partlyChecked: true }),
+    ...(store.access.isLimited && personalData(store.session) && { partlyChecked: true }),
     ...((ofStore?.bucketKeepsVersions || ofVault?.bucketKeepsVersions) && {
       bucketKeepsVersions: true,
     }),
@@ -160,8 +161,8 @@ async function unpurgedIn(
 
 /** Whether any personal fact was once stored in the clear. */
 const hadPlaintext = ({ session, queue }: StoreContext): boolean =>
-  [...(session.personal?.facts.keys() ?? [])].some(
-    (fact) => queue.declarations.clearData?.allows(fact) !== false,
+  [...(personalData(session)?.facts.keys() ?? [])].some(
+    (fact) => knownDeclarations(queue).clearData?.allows(fact) !== false,
   )
 
 /** `torn/` has only the ends of interrupted writes, so it counts only if those may have been readable. */
@@ -200,7 +201,7 @@ function addFindings(reasons: Reasons, { session }: StoreContext, search: Readab
     const message = `${count === 1 ? '1 event has' : `${count} events have`} ${problem}: ${listOf(names, count)}. ${advice}`
     reasons.all.push({ code, message, events })
   }
-  if (!session.personal?.facts.size)
+  if (!personalData(session)?.facts.size)
     reasons.add(
       'undeclared',
       'No fact is declared as personal, so erase() cannot tell whether any event has the data in plaintext. Declare those facts in encryption.personal, and call it again.',
@@ -305,7 +306,7 @@ async function addCopies(
   ofStore: Unpurged,
   mayWrite: boolean,
 ): Promise<void> {
-  const facts = [...(session.personal?.facts ?? [])]
+  const facts = [...(personalData(session)?.facts ?? [])]
   const of = [stringifyJson([subjects.toSorted(), facts, [...removals].sort()])]
   // Other erasures may have found the same events gone, but not the snapshots of these subjects.
   const removed = [...purgedPlaintext, ...expiredPlaintext].map(

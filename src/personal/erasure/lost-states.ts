@@ -21,6 +21,7 @@ import {
   STATES_OF_ENTITIES,
   type StateKey,
 } from '../../folds/snapshots/saved-states.js'
+import { dataKeys } from '../hook.js'
 
 /** An encrypted snapshot that an erasure makes unreadable. */
 interface ErasedSnapshot {
@@ -49,7 +50,7 @@ export async function statesLostWith(
   const lost = new Set<string>()
   for await (const { name, entity, head, others } of snapshotsWith(context, erased)) {
     if (erased.has(entity) || (await newestHeldAlone(context, name, head)) < 0) continue
-    if (!hasErased(await session.keys?.fetch(others))) lost.add(entity)
+    if (!hasErased(await dataKeys(session)?.fetch(others))) lost.add(entity)
   }
   return [...lost]
 }

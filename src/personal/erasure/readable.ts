@@ -2,6 +2,7 @@
 // field in the clear, or are encrypted under another subject's key.
 
 import { PAYLOAD_KIND } from '../../core/addon/layouts.js'
+import { ENVELOPE_TYPE } from '../../core/codec/envelope-type.js'
 import { kindOf } from '../../core/codec/payload.js'
 import type { StoreContext } from '../../core/context.js'
 import { isRecord } from '../../core/errors/describe.js'
@@ -12,11 +13,12 @@ import { newestPosition } from '../../core/read/session.js'
 import { querySpec } from '../../core/read/spec.js'
 import { deletionReading } from '../../deletion/deletions.js'
 import type { Deletion, ReadableEvent, RecordedEvent } from '../../types/index.js'
-import { ENVELOPE_MEMBER, ENVELOPE_TYPE } from '../codec/envelope.js'
+import { ENVELOPE_MEMBER } from '../codec/envelope.js'
 import { ADD_ENCRYPTED_RANGES, type Protection, READ_ENCRYPTED_RANGES } from '../declaring/calls.js'
 import { readDeclaration } from '../declaring/declaration-record.js'
 import { MAX_RANGES, protectionOf } from '../declaring/encrypted-ranges.js'
 import { common, gapsBetween, longest, overlap, type PositionRange } from '../declaring/ranges.js'
+import { dataKeys, knownDeclarations, personalData } from '../hook.js'
 import { isAlwaysClear, isOwnTag } from '../read/clear-data.js'
 import type { PersonalData } from '../read/personal-data.js'
 import { allSubjectPaths, declaredSubjects, namedSubject } from '../read/subjects.js'
@@ -94,8 +96,9 @@ export class ReadableSearch {
     const head = await newestPosition(session)
     // No writer tells a read-only store of new declarations.
     if (info.readOnly && access.mode === 'embedded')
-      queue.declarations.setHistory(await readDeclaration(state))
-    const { personal, native } = session
+      knownDeclarations(queue).setHistory(await readDeclaration(state))
+    const { native } = session
+    const personal = personalData(session)
     if (personal === undefined) return
     if (!this.#store.access.isLimited)
       await this.states.searchOwnSnapshots(this.#subjects, [...personal.facts.keys()])
@@ -153,7 +156,9 @@ export class ReadableSearch {
 
   async #searchUndeclared(personal: PersonalData, head: number): Promise<void> {
     const { session, queue } = this.#store
-    const fact = queue.declarations.clearData?.undeclared.filter((one) => !personal.facts.has(one))
+    const fact = knownDeclarations(queue).clearData?.undeclared.filter(
+      (one) => !personal.facts.has(one),
+    )
     if (!fact?.length) return
     // Deleted events cannot be read, so any deletion may have had such plaintext.
     const removed = await this.#removedRanges()
@@ -245,7 +250,7 @@ export class ReadableSearch {
   }
 
   async #isErased(subject: string): Promise<boolean> {
-    return (await this.#store.session.keys?.fetch([subject]))?.[0]?.isErased === true
+    return (await dataKeys(this.#store.session)?.fetch([subject]))?.[0]?.isErased === true
   }
 
   async #removedRanges(): Promise<RemovedRanges> {

@@ -4,9 +4,9 @@
 import { memberPath } from '../../core/codec/json.js'
 import { describe } from '../../core/errors/describe.js'
 import { CodedError, invalidArgument } from '../../core/errors/errors.js'
-import { isSystemEvent } from '../../core/system-events.js'
+import { isSystemEvent, REDACTED_TAG } from '../../core/system-events.js'
 import { suggest } from '../../core/validate/suggestion.js'
-import { ERASURE_TAG, isIndexTag, REDACTED_TAG } from '../codec/index-tags.js'
+import { ERASURE_TAG, isIndexTag } from '../codec/index-tags.js'
 import type { DeclaredFact } from './declarations.js'
 
 /** What a store already had in the clear when it got its declaration. That counts as declared. */

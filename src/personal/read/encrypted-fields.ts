@@ -1,6 +1,7 @@
 // Reads events to find out which fields they have encrypted. A declaration cannot tell, because it does not list the
 // encrypted fields.
 
+import { ENVELOPE_TYPE } from '../../core/codec/envelope-type.js'
 import { isRecord } from '../../core/errors/describe.js'
 import { hasCode } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
@@ -11,7 +12,6 @@ import type { Session } from '../../core/read/session.js'
 import { querySpec } from '../../core/read/spec.js'
 import type { Window } from '../../core/read/window.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { ENVELOPE_TYPE } from '../codec/envelope.js'
 import { type MixedField, mixedRefused } from './mixed-fields.js'
 import { isUndecryptable } from './undecryptable.js'
 

@@ -133,11 +133,7 @@ export class KnownDeclarations {
     this.personal?.blind(filters, argument)
   }
 
-  /**
-   * Checks the filters of a running reader, at once and after each change of the declarations. `onRenamed` receives the
-   * filters extended by the other names of renamed fields. `onOutdated` receives an error if the filters would miss
-   * events. Returns a function that stops the checks, or undefined if the filters need none.
-   */
+  /** See `PayloadHook.watchFilters()`. */
   watchFilters(
     given: readonly CheckedFilter[],
     withOtherNames: (filters: readonly CheckedFilter[]) => readonly CheckedFilter[],

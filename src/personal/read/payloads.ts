@@ -1,6 +1,7 @@
 // Reads the payloads of encrypted events.
 
 import { PAYLOAD_KIND, ROW } from '../../core/addon/layouts.js'
+import { ENVELOPE_TYPE, encryptionMissing } from '../../core/codec/envelope-type.js'
 import { eachMember } from '../../core/codec/json-members.js'
 import {
   decodeJson,
@@ -11,14 +12,14 @@ import {
 } from '../../core/codec/payload.js'
 import { isRecord } from '../../core/errors/describe.js'
 import { payloadDecode } from '../../core/errors/errors.js'
-import type { EventBatch } from '../../core/read/batch.js'
+import type { EnvelopeReader, EventBatch } from '../../core/read/batch.js'
+import { attachedKey, rowOfEvent } from '../../core/read/event.js'
+import type { RecordedEvent } from '../../types/index.js'
 import {
   type BufferSlice,
   DataKey,
   ENVELOPE_MEMBER,
-  ENVELOPE_TYPE,
   type EventNames,
-  encryptionMissing,
   splitJson,
   subjectOf,
   subjectOfJson,
@@ -36,6 +37,11 @@ interface LocatedEnvelope extends BufferSlice {
   /** Whether a redaction removed the envelope, and left only the clear members. */
   readonly isRemoved: boolean
 }
+
+const keyAt = (batch: EventBatch, row: number) => batch.keyOf(row) as DataKey | undefined
+
+/** Returns the data key that an encrypted event was read with. */
+export const keyOfEvent = (event: RecordedEvent) => attachedKey(event) as DataKey | undefined
 
 const NO_BYTES = Buffer.alloc(0)
 
@@ -56,22 +62,20 @@ function envelopeAt(batch: EventBatch, row: number): LocatedEnvelope {
   return { bytes, from: 0, to: bytes.length, clear, isRemoved }
 }
 
-/** Returns the subject of an event; undefined if it has no envelope. */
-export function subjectAt(batch: EventBatch, row: number): string | undefined {
-  if (!batch.isEncrypted(row)) return undefined
+function subjectAt(batch: EventBatch, row: number): string | undefined {
   const { bytes, from, to } = payloadSpan(batch, row)
   return batch.kind(row) === PAYLOAD_KIND.bytes
     ? subjectOf(bytes, from, to)
     : subjectOfJson(bytes.toString('utf8', from, to))
 }
 
-export function decryptedPayload(
+function decryptedPayload(
   batch: EventBatch,
   row: number,
   event: EventNames & PayloadOrigin,
 ): unknown {
   const { bytes, from, to, clear, isRemoved } = envelopeAt(batch, row)
-  const key = batch.keyOf(row)
+  const key = keyAt(batch, row)
   if (isRemoved || key?.isErased) return clear
   if (key === undefined || bytes === NO_BYTES) {
     const subject = subjectOf(bytes, from, to)
@@ -104,12 +108,8 @@ export function fieldsInEnvelope(envelope: Buffer, event: EventNames, key: DataK
 }
 
 /** Whether a key decrypts the envelope of an event. */
-export function decryptsAt(
-  batch: EventBatch,
-  row: number,
-  event: EventNames,
-  key: DataKey,
-): boolean {
+export function decryptsWith(event: RecordedEvent, key: DataKey): boolean {
+  const [batch, row] = rowOfEvent(event)
   const { bytes, from, to } = envelopeAt(batch, row)
   return key.decrypt(bytes, from, to, event) !== undefined
 }
@@ -118,14 +118,14 @@ export function decryptsAt(
  * Returns the bytes of an encrypted payload as it was appended, so that numbers keep all their digits. For an erased
  * event it returns only the clear fields. Throws like `decryptedPayload`.
  */
-export function decryptedContent(
+function decryptedContent(
   batch: EventBatch,
   row: number,
   event: EventNames & PayloadOrigin,
 ): { readonly contentType: string; readonly payload: Buffer } {
   decryptedPayload(batch, row, event)
   const { bytes, from, to, clear } = envelopeAt(batch, row)
-  const key = batch.keyOf(row)
+  const key = keyAt(batch, row)
   const decrypted = key?.isUsable ? key.decrypt(bytes, from, to, event) : undefined
   const plaintext = decrypted?.bytes.subarray(decrypted.from, decrypted.to) ?? Buffer.of(0)
   const typeEnd = plaintext.indexOf(0)
@@ -178,3 +178,14 @@ function payloadOf(plaintext: BufferSlice, event: PayloadOrigin): unknown {
 
 const undecodable = ({ position, contentType }: PayloadOrigin, problem: string): Error =>
   undecryptable(payloadDecode(position, contentType, problem), position)
+
+export const ENVELOPES: EnvelopeReader = {
+  subjectAt,
+  payloadAt: decryptedPayload,
+  contentAt: decryptedContent,
+  // The payload may have been decrypted during another attempt of a handler, so the use of its key is recorded again. If
+  // the key is erased, the payload may have been decrypted before that, so its subject counts as unknown.
+  noteReadAgain(key) {
+    if (key !== WITHHELD) noteUse(key.isErased ? 'anybody' : (key as DataKey))
+  },
+}

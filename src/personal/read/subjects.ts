@@ -1,11 +1,11 @@
 // Finds the subject that a stored event of a personal fact names, and the fields that the event has in the clear.
 
+import { ENVELOPE_TYPE } from '../../core/codec/envelope-type.js'
 import { isRawJson } from '../../core/codec/json.js'
 import { isRecord } from '../../core/errors/describe.js'
 import { hasCode } from '../../core/errors/errors.js'
 import { parseJson } from '../../core/loop/platform.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { ENVELOPE_TYPE } from '../codec/envelope.js'
 import { type DeclaredFact, subjectPaths } from './declarations.js'
 import type { PersonalData } from './personal-data.js'
 import { isUndecryptable } from './undecryptable.js'

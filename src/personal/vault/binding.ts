@@ -5,6 +5,7 @@
 // store without that record, such as one from an earlier release, is checked by trying the vault's keys on its newest
 // encrypted events.
 
+import { isVaultError } from '../../core/codec/envelope-type.js'
 import type { StoreContext } from '../../core/context.js'
 import { isWriterUnavailable, keyError } from '../../core/errors/errors.js'
 import { Mutex } from '../../core/loop/mutex.js'
@@ -12,7 +13,6 @@ import { EVERYTHING } from '../../core/read/filter.js'
 import { LogQuery } from '../../core/read/query.js'
 import { newestPosition } from '../../core/read/session.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { isVaultError } from '../codec/envelope.js'
 import { newestEnvelopeBound } from '../declaring/envelope-bound.js'
 import { isSameBinding, positionIn } from './binding-record.js'
 import { BIND_VAULT, type Binding, READ_BINDING } from './calls.js'

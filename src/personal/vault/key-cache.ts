@@ -16,6 +16,7 @@ import { KEY_BYTES } from '../../core/validate/secrets.js'
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import { DataKey, type DataKeys, type ErrorKey, INDEX_KEY } from '../codec/envelope.js'
 import { ERASED } from '../codec/vault-facts.js'
+import { dataKeys } from '../hook.js'
 import { ErrorKeys } from './error-keys.js'
 import type { VaultGate } from './gate.js'
 import { allOf, ERASURES, inVault, UNKNOWN_MASTER_KEY, type Vault } from './vault.js'
@@ -30,8 +31,10 @@ const RETRY_MS = 500
 type ReadableVault = Pick<Vault, 'newest' | 'unwrap'>
 
 /** Returns the reading side of a store's vault, if this process has the keys. */
-export const vaultSessionOf = ({ keys }: Session): Session | undefined =>
-  keys instanceof KeyCache ? keys.gate.store.session : undefined
+export function vaultSessionOf(session: Session): Session | undefined {
+  const keys = dataKeys(session)
+  return keys instanceof KeyCache ? keys.gate.store.session : undefined
+}
 
 export class KeyCache implements DataKeys {
   readonly gate: VaultGate

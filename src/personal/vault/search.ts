@@ -11,7 +11,6 @@ import type { StoreContext } from '../../core/context.js'
 import { invalidArgument, keyError } from '../../core/errors/errors.js'
 import { stringifyJson } from '../../core/loop/platform.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
-import { decryptsWith } from '../../core/read/event.js'
 import { eventRequest } from '../../core/read/event-request.js'
 import { LogQuery } from '../../core/read/query.js'
 import { Cursor } from '../../core/read/reading.js'
@@ -19,7 +18,9 @@ import { querySpec } from '../../core/read/spec.js'
 import type { RecordedEvent, Scalar } from '../../types/index.js'
 import type { DataKey } from '../codec/envelope.js'
 import { ENTRY_PREFIX, MARKER_PREFIX } from '../codec/index-tags.js'
+import { personalData } from '../hook.js'
 import { namesOf } from '../read/declarations.js'
+import { decryptsWith } from '../read/payloads.js'
 import type { BlindIndex, PersonalData } from '../read/personal-data.js'
 import { hasClearField } from '../read/subjects.js'
 import type { KeyCache } from './key-cache.js'
@@ -57,7 +58,7 @@ export class BlindIndexSearch implements BlindIndex {
   }
 
   get #personal(): PersonalData {
-    return this.#store.session.personal as PersonalData
+    return personalData(this.#store.session) as PersonalData
   }
 
   async loadKey(): Promise<void> {

@@ -2,10 +2,10 @@
 // or marks the subject as erased. Features reach it only through `gate.ts`.
 
 import { isDeepStrictEqual } from 'node:util'
+import { vaultErrors } from '../../core/codec/envelope-type.js'
 import type { StoreContext } from '../../core/context.js'
 import { CodedError, hasCode, invalidArgument, keyError } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
-import { decryptsWith } from '../../core/read/event.js'
 import { EVERYTHING } from '../../core/read/filter.js'
 import { LogQuery } from '../../core/read/query.js'
 import { newestPosition } from '../../core/read/session.js'
@@ -16,8 +16,9 @@ import { compactStore } from '../../deletion/compaction/compact.js'
 import { deleteEvents } from '../../deletion/delete.js'
 import type { Checkpoint, ExpectedVersion, Receipt, RecordedEvent } from '../../types/index.js'
 import { decryptBytes, encryptBytes } from '../codec/cipher.js'
-import { DataKey, ERROR_KEYS, MASTER_KEYS, vaultErrors } from '../codec/envelope.js'
+import { DataKey, ERROR_KEYS, MASTER_KEYS } from '../codec/envelope.js'
 import { ERASED, KEY, VAULT_TAG } from '../codec/vault-facts.js'
+import { decryptsWith } from '../read/payloads.js'
 import { READ_BINDING } from './calls.js'
 import { NO_ROTATION, nextRotation, REWRAPPED, type Rotation, wrappingKey } from './master-keys.js'
 

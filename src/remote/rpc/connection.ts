@@ -26,6 +26,7 @@ import type { CallHandler } from '../../core/part.js'
 import { demand, type Permission } from '../../core/permissions.js'
 import type { KeyRing } from '../../core/validate/secrets.js'
 import { contention } from '../../folds/commands/contention.js'
+import { knownDeclarations } from '../../personal/hook.js'
 import { answerChallenge } from './authentication.js'
 import type { Channel, Receiver } from './channel.js'
 import { ClientConditions } from './conditions.js'
@@ -263,7 +264,7 @@ export class RpcConnection implements Receiver {
 
   #watch(): void {
     const { session, queue } = this.#options.context
-    this.#unwatch.push(queue.declarations.watch(() => this.#sendStatus()))
+    this.#unwatch.push(knownDeclarations(queue).watch(() => this.#sendStatus()))
     if (session.health.node !== undefined)
       this.#unwatch.push(session.health.watch(() => this.#sendStatus()))
     if (this.#isLocal)

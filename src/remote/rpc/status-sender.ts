@@ -2,6 +2,7 @@
 
 import { bucketDurability } from '../../bucket/store/durability.js'
 import type { StoreContext } from '../../core/context.js'
+import { knownDeclarations } from '../../personal/hook.js'
 import type { LogStatus } from './handshake.js'
 import { hashAt } from './seen.js'
 
@@ -21,7 +22,7 @@ export class StatusSender {
 
   current(): LogStatus {
     this.#context.session.native.catchUpNow()
-    this.#declaration = this.#context.queue.declarations.history.text
+    this.#declaration = knownDeclarations(this.#context.queue).history.text
     return { ...this.#read(), declaration: this.#declaration }
   }
 
@@ -58,7 +59,7 @@ export class StatusSender {
     const known = this.#known
     // The change count takes one call into the engine, whereas the whole status takes six.
     const changes = session.addon.changeCountNow()
-    const declaration = this.#context.queue.declarations.history.text
+    const declaration = knownDeclarations(this.#context.queue).history.text
     const isDeclared = declaration === this.#declaration
     const isSame =
       isDeclared &&

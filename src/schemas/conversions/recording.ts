@@ -4,6 +4,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { StoreContext } from '../../core/context.js'
 import { withProgram } from '../../core/read/conversion-record.js'
+import { knownDeclarations } from '../../personal/hook.js'
 import { keepTrying } from '../start-record.js'
 import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from './calls.js'
 
@@ -11,14 +12,14 @@ import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from './calls.js'
 export async function recordConversions(store: StoreContext): Promise<void> {
   const { session, queue, info, writer } = store
   if (!store.access.maySaveState || info.readOnly) return
-  const [{ given }, stored] = [session.conversions, queue.declarations.history.conversions]
+  const [{ given }, stored] = [session.conversions, knownDeclarations(queue).history.conversions]
   if (isDeepStrictEqual(withProgram(stored, given), stored)) return
   await keepTrying(
     store,
     'The store has not recorded the options formerly and upcast, so other processes may miss events. It will try again:',
     async () => {
       // Other processes could not search a renamed personal field if they knew its new name only from this record.
-      if (!queue.declarations.isRecorded)
+      if (!knownDeclarations(queue).isRecorded)
         throw new Error('The declaration of personal data has to be recorded first.')
       await writer.call(RECORD_CONVERSIONS, given)
     },

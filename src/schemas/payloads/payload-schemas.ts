@@ -1,12 +1,20 @@
 // Validates payloads against a store's schemas. Every payload passes through here while its event is packed, whichever
 // call appends it. Events that are read are only searched for missing fields, by `required-fields.ts`.
 
-import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
 import { isNativeError } from 'node:util/types'
-import { PAYLOAD_KIND } from '../../core/addon/layouts.js'
+import type { AppendQueue } from '../../core/append/append-queue.js'
+import type { PayloadChecks, UncheckedEvent } from '../../core/append/payload-checks.js'
+import {
+  decodePayload,
+  ExportedPayload,
+  unwrapped,
+  utf8Text,
+  ValidatedPayload,
+} from '../../core/append/payload-checks.js'
+import { isEnvelopeType } from '../../core/codec/envelope-type.js'
 import { isRawJson, memberPath } from '../../core/codec/json.js'
-import { kindOf } from '../../core/codec/payload.js'
+import type { StoreContext } from '../../core/context.js'
 import { describe, isRecord, messageOf } from '../../core/errors/describe.js'
 import {
   CodedError,
@@ -17,12 +25,10 @@ import {
   withArgumentNamed,
 } from '../../core/errors/errors.js'
 import { invariant } from '../../core/errors/invariant.js'
-import { parseJson } from '../../core/loop/platform.js'
 import type { Conversion } from '../../core/read/conversion.js'
 import { isSystemEvent } from '../../core/system-events.js'
-import { isBytes, isUint8 } from '../../core/validate/bytes.js'
+import { isUint8 } from '../../core/validate/bytes.js'
 import { suggest } from '../../core/validate/suggestion.js'
-import { isEnvelopeType } from '../../personal/codec/envelope.js'
 import type { Declarations } from '../../personal/read/declarations.js'
 import { withheld } from '../../personal/read/impersonal.js'
 import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
@@ -31,47 +37,6 @@ import { absentInOutput, addedMember, keysOf } from './absent-members.js'
 import { RequiredFields } from './required-fields.js'
 import { withOriginalDigits } from './schema-digits.js'
 import { CheckFailure, type Validator, validatorOf } from './validators.js'
-
-/** A payload that the program's thread has validated for its server. */
-class ValidatedPayload {
-  readonly payload: unknown
-  readonly given: unknown
-
-  constructor(payload: unknown, given: unknown) {
-    this.payload = payload
-    this.given = given
-  }
-}
-
-/** The payload of an exported event. It is already the output of a schema, so it is validated but stored unchanged. */
-export class ExportedPayload {
-  readonly payload: unknown
-  /** Set for what is left of a redacted payload. It would match no schema, so it is not validated. */
-  readonly isOpaque: boolean
-  /** Applies `formerly` and `upcast`. A payload that fails as it is must pass once it is converted. */
-  readonly convert: ((payload: unknown) => unknown) | undefined
-  /** Whether such a payload is then stored as converted. */
-  readonly storesConverted: boolean
-
-  constructor(
-    payload: unknown,
-    isOpaque: boolean,
-    convert: ExportedPayload['convert'],
-    storesConverted: boolean,
-  ) {
-    this.payload = payload
-    this.isOpaque = isOpaque
-    this.convert = convert
-    this.storesConverted = storesConverted
-  }
-}
-
-export interface UncheckedEvent {
-  readonly entity: string
-  readonly fact: string
-  readonly contentType?: string | undefined
-  readonly payload?: unknown
-}
 
 /** Validates events in another thread. Resolves with the payloads that their schemas have changed, by index. */
 export type RemoteValidation = (events: readonly UncheckedEvent[]) => Promise<Map<number, unknown>>
@@ -88,7 +53,7 @@ export interface EnvelopeRules {
   readonly conversion?: Conversion | undefined
 }
 
-export class PayloadSchemas {
+export class PayloadSchemas implements PayloadChecks {
   readonly given: Schemas
   /** Undefined in a server, which has no `upcast` that could complete an event, and sends events as they are stored. */
   readonly requiredFields: RequiredFields | undefined
@@ -145,7 +110,6 @@ export class PayloadSchemas {
     }
   }
 
-  /** Validates a payload, and returns the value to store. `event` is the event's name in error messages. */
   check(
     entity: string,
     fact: string,
@@ -182,7 +146,6 @@ export class PayloadSchemas {
     return payloadToStore(output, value, given, argument)
   }
 
-  /** Returns the payload to store, or undefined if the event is refused. With `remote`, it returns a promise. */
   outputOrNone({ entity, fact, contentType, payload: given }: UncheckedEvent): unknown {
     const payload = given instanceof ValidatedPayload ? given.given : given
     if (this.remote !== undefined)
@@ -208,7 +171,6 @@ export class PayloadSchemas {
     return this.#rules?.personal
   }
 
-  /** The renames of a server's or command's module. A program has its own conversion. */
   get conversion(): Conversion | undefined {
     return this.#rules?.conversion
   }
@@ -251,19 +213,6 @@ const hasNames = (event: UncheckedEvent | undefined): boolean =>
 interface JsonSchemaSource {
   readonly jsonSchema?: {
     output(options: { target: string }): { properties?: object; additionalProperties?: unknown }
-  }
-}
-
-const unwrapped = (given: unknown): unknown =>
-  given instanceof ExportedPayload ? given.payload : given
-
-/** Returns the value that a schema receives for a payload, or undefined if that is malformed. */
-export function schemaInputOf(given: unknown, contentType: unknown): unknown {
-  try {
-    const original = given instanceof ValidatedPayload ? given.given : given
-    return decodePayload(unwrapped(original), contentType, '')
-  } catch {
-    return undefined
   }
 }
 
@@ -359,24 +308,13 @@ function payloadToStore(
   // JSON that was passed as text is stored unchanged, unless the schema has modified the value.
   if (isDeepStrictEqual(output, value)) return given
   if (typeof value === 'string') return output
-  const json = isRawJson(given) ? given.rawJSON : textOf(given as Uint8Array)
+  const json = isRawJson(given) ? given.rawJSON : utf8Text(given as Uint8Array)
   return withOriginalDigits(output, json, argument)
 }
 
-const textOf = (bytes: Uint8Array): string =>
-  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8')
+/** Returns the schemas that a store's appends pass. */
+export const programSchemas = ({ schemas }: AppendQueue) => schemas as PayloadSchemas | undefined
 
-/** Returns a payload as readers will see it. JSON and text that were passed as bytes are decoded. */
-function decodePayload(payload: unknown, contentType: unknown, argument: string): unknown {
-  if (isRawJson(payload)) return parseJson(payload.rawJSON)
-  const kind = typeof contentType === 'string' ? kindOf(contentType) : undefined
-  if ((kind !== PAYLOAD_KIND.json && kind !== PAYLOAD_KIND.text) || !isBytes(payload, argument))
-    return payload
-  const text = textOf(payload)
-  try {
-    if (isUtf8(payload)) return kind === PAYLOAD_KIND.json ? parseJson(text) : text
-  } catch {
-    // Invalid JSON is reported below.
-  }
-  throw invalidArgument(argument, `is not what its content type says, '${contentType}'`)
-}
+/** Returns the checks that keep incomplete events from a program's folds and handlers. */
+export const fieldChecks = ({ queue }: StoreContext): RequiredFields | undefined =>
+  (queue.schemas as PayloadSchemas | undefined)?.requiredFields

@@ -4,11 +4,12 @@
 import { PAYLOAD_KIND } from '../../core/addon/layouts.js'
 import { isSamePayload, runSteps, sentEventOf } from '../../core/append/repeated-payload.js'
 import { comparerOf } from '../../core/append/repeats.js'
+import { isEnvelopeType } from '../../core/codec/envelope-type.js'
 import { JsonText } from '../../core/codec/json.js'
 import { NIL_UUID, uuidFrom } from '../../core/codec/uuid.js'
 import { TetralogError } from '../../core/errors/errors.js'
 import { storedBytes, storedFields } from '../../core/read/event.js'
-import { isEnvelopeType } from '../../personal/codec/envelope.js'
+import { programSchemas } from '../../schemas/payloads/payload-schemas.js'
 import { contextOf, type Store } from '../../store.js'
 import { jsonLine } from '../../transfer/format.js'
 import { withoutSpaces } from '../../transfer/json-text.js'
@@ -64,7 +65,7 @@ export async function isRepetition(
   const entities = new Set(events.map(({ entity }) => entity))
   if (deleted && [...versions.keys()].some((entity) => !entities.has(entity))) return false
   const { queue, session } = contextOf(store, 'append')
-  const { schemas } = queue
+  const schemas = programSchemas(queue)
   const outputs = schemas ? await outputsOf(schemas, events, session.turns) : undefined
   const comparer = comparerOf(session, schemas)
   const isRetry = (nth: number, stored: RecordedEvent) => {

@@ -16,7 +16,6 @@ import { Session, type WaitingRead } from '../../core/read/session.js'
 import { readLatest } from '../../core/read/single-events.js'
 import { querySpec, streamSpec } from '../../core/read/spec.js'
 import type { WakeUps } from '../../core/read/wake-ups.js'
-import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
 import { OwnDeletions } from './own-deletions.js'
 import type { Restriction } from './restriction.js'
 
@@ -47,11 +46,6 @@ export class RestrictedSession extends Session {
     this.health = whole.health
     this.catchUp = whole.catchUp
     this.readsOwnCopy = true
-  }
-
-  /** The whole store's session keeps the shared conversions up to date. */
-  override follow(declarations: KnownDeclarations): void {
-    this.declarations = declarations
   }
 
   /**

@@ -19,6 +19,7 @@ import { withAuthor } from '../../deletion/authors.js'
 import { LIMITED_CALLS, PARTS } from '../../open/parts.js'
 import { DEFAULT_IN_FLIGHT_BYTES } from '../../open/remote.js'
 import { appendSettingsOf } from '../../open/shared/open.js'
+import { knownDeclarations } from '../../personal/hook.js'
 import { RemoteAppends } from '../../remote/rpc/remote-appends.js'
 import { sharedOptions } from '../../remote/shared/options.js'
 import { contextOf, type Store, storeOf } from '../../store.js'
@@ -79,13 +80,12 @@ function restrictedContext(whole: StoreContext, restriction: Restriction): Store
     sharedOptions(whole)?.maxPayloadBytes ?? Number.NaN,
     undefined,
     whole.queue.schemas,
-    whole.queue.declarations,
   )
   queue.unvalidated = whole.queue.unvalidated
   const appends = new RemoteAppends({
     rpc: { call: (_, submission) => writer.call(APPEND_CALL, submission), drop() {} },
     settings: clientSettingsOf(whole),
-    declarations: queue.declarations,
+    declarations: knownDeclarations(whole.session),
     maxInFlightBytes: DEFAULT_IN_FLIGHT_BYTES,
     newest: () => session.native.newest(),
     onOutcomes: (outcomes) => queue.receive(outcomes),

@@ -1,6 +1,8 @@
 // Runs payloads through their schemas without packing or appending them.
+
+import type { UncheckedEvent } from '../../core/append/payload-checks.js'
 import { packingBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
-import type { PayloadSchemas, UncheckedEvent } from '../../schemas/payloads/payload-schemas.js'
+import type { PayloadSchemas } from '../../schemas/payloads/payload-schemas.js'
 
 /** Returns the payload to store for each event, or rejects like an append of them. */
 export async function outputsOf(

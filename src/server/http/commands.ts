@@ -15,6 +15,7 @@ import { refuseCorrected } from '../../folds/corrected.js'
 import { checkFactsOf } from '../../folds/fold.js'
 import { type Bounds, combinationsOf, type FoldInput, inputOf } from '../../folds/input.js'
 import { skipExpired } from '../../folds/snapshots/expired.js'
+import { knownDeclarations } from '../../personal/hook.js'
 import { contextOf } from '../../store.js'
 import type { EventType, NewEvent, RecordedEvent } from '../../types/index.js'
 import { HttpError } from '../core/problem.js'
@@ -54,7 +55,7 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
   const partial = boolean(body.partial ?? false, 'partial')
   const key = idempotencyKeyOfCommand(body.command, entity, 'command')
   if (filters !== undefined)
-    await context.queue.declarations.whenChecked(filters, 'over', exchange.signal)
+    await knownDeclarations(context.queue).whenChecked(filters, 'over', exchange.signal)
   const asOf = await endOfRead(call, body.asOf, entity === undefined ? after : -1)
   // A decision that appends nothing is never checked by the writer, so it must not be made on a stale node.
   exchange.session?.refuseIfStale(key !== undefined)

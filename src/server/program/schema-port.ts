@@ -2,6 +2,7 @@
 // Requests are answered in order, so appends keep theirs.
 
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import type { UncheckedEvent } from '../../core/append/payload-checks.js'
 import { parseExact } from '../../core/codec/exact-numbers.js'
 import { isRawJson, JsonText, JsonWriter } from '../../core/codec/json.js'
 import { Packer } from '../../core/codec/packer.js'
@@ -9,11 +10,7 @@ import { type ErrorData, fromData, toData } from '../../core/errors/error-data.j
 import { closed } from '../../core/errors/errors.js'
 import { packingBudget } from '../../core/loop/turn-budget.js'
 import { isUint8 } from '../../core/validate/bytes.js'
-import type {
-  PayloadSchemas,
-  RemoteValidation,
-  UncheckedEvent,
-} from '../../schemas/payloads/payload-schemas.js'
+import type { PayloadSchemas, RemoteValidation } from '../../schemas/payloads/payload-schemas.js'
 
 /** A payload that survives a structured clone. JSON travels as text, so that numbers keep their digits. */
 type SentPayload = undefined | string | Uint8Array | { readonly json: string }

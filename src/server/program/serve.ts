@@ -12,12 +12,14 @@ import type { ConversionRecord } from '../../core/read/conversion-record.js'
 import type { Integrity } from '../../integrity/options.js'
 import { protection } from '../../integrity/options.js'
 import { WRITER_CALLS } from '../../open/parts.js'
+import { dataKeys, knownDeclarations } from '../../personal/hook.js'
 import type { Declarations } from '../../personal/read/declarations.js'
 import { KeyCache } from '../../personal/vault/key-cache.js'
 import { Channel, LOCAL_MAX_BYTES, overPort } from '../../remote/rpc/channel.js'
 import { RpcConnection } from '../../remote/rpc/connection.js'
 import type { SharedOptions } from '../../remote/shared/options.js'
 import { sharedOptions } from '../../remote/shared/options.js'
+import { programSchemas } from '../../schemas/payloads/payload-schemas.js'
 import { startThread } from '../../threads/starting.js'
 import type { Serving } from '../../types/serving.js'
 import type { Logger, LogLevel } from './logger.js'
@@ -81,7 +83,8 @@ export async function serve(
   logger?: Logger,
 ): Promise<Supervised> {
   const { access, session, shutdown } = context
-  const vault = session.keys instanceof KeyCache ? session.keys.gate.store : ownVault
+  const keys = dataKeys(session)
+  const vault = keys instanceof KeyCache ? keys.gate.store : ownVault
   if (access.mode === 'connected')
     throw invalidArgument(
       'serve()',
@@ -155,7 +158,7 @@ function startServer(
   logger: Logger | undefined,
 ): ServerThread {
   const vaultPort = vault && vaultPortOf(vault)
-  const { schemas } = context.queue
+  const schemas = programSchemas(context.queue)
   const schemaPort = given.schemas === undefined ? schemas && schemaPortOf(schemas) : undefined
   const settings = { ...given, vaultPort, schemaPort }
   const { session, path } = context
@@ -167,7 +170,7 @@ function startServer(
   const logLevel = logger?.level
   const tokenDirectory = tokenDirectoryOf(context, given)
   const personal =
-    context.queue.declarations.own.size > 0 ? context.queue.declarations.own : undefined
+    knownDeclarations(context.queue).own.size > 0 ? knownDeclarations(context.queue).own : undefined
   const conversions = session.conversions.given
   const served: ServerThreadData =
     shared === undefined

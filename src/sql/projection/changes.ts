@@ -10,6 +10,7 @@ import { LogQuery } from '../../core/read/query.js'
 import { newestPosition, type Session } from '../../core/read/session.js'
 import type { Window } from '../../core/read/window.js'
 import { decodeRecord } from '../../core/state/records.js'
+import { personalData } from '../../personal/hook.js'
 import { allSubjectPaths } from '../../personal/read/subjects.js'
 import type { TableChanges, TablesAt } from './calls.js'
 import { markOf } from './marks.js'
@@ -114,7 +115,8 @@ export async function entitiesOfSubjects(
       if (subjects.has(event.subject as string)) entities.add(event.entity)
 
   // The subject of an expired event is known only if its declaration says that it is the entity.
-  const { personal, native } = session
+  const { native } = session
+  const personal = personalData(session)
   const [byEntity, byField]: [CheckedFilter[], CheckedFilter[]] = [[], []]
   for (const fact of personal && native.hasExpired ? personal.facts.keys() : []) {
     const isByEntity =

@@ -17,6 +17,7 @@ import { stringifyJson } from '../../core/loop/platform.js'
 import { longWait, Task } from '../../core/loop/task.js'
 import { within } from '../../core/loop/time.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
+import { dataKeys } from '../../personal/hook.js'
 import type { TablesRecord, TablesStatus } from './records.js'
 
 /** How long `release()` waits for the last status to be saved. */
@@ -134,7 +135,7 @@ export class ProjectionLease {
     if (to === 'upTo' || !this.isHeld) return undefined
     if (to === 'progress') return { value: this.#progress() }
     if (to === 'reveal')
-      return { value: await revealed(this.#context.session.keys, given as string[]) }
+      return { value: await revealed(dataKeys(this.#context.session), given as string[]) }
     if (to === 'passDeleted') this.#holder.replaceMessage(ERASED)
     if (to === 'saved') this.#holder.hurry()
     await this.#save()
@@ -160,7 +161,7 @@ export class ProjectionLease {
     const { position, unfinished, error, errorSummary } = this.#progress()
     const { session } = this.#context
     const saved =
-      error && (session.keys ? error : withoutPlaintext(session, this.#holder.filters, error))
+      error && (dataKeys(session) ? error : withoutPlaintext(session, this.#holder.filters, error))
     const newest =
       saved === undefined ? undefined : { key: '', error: saved, errorSummary, failedAt: 0 }
     const { plainAt, tables } = this.#holder.status()

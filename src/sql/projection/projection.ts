@@ -35,6 +35,7 @@ import { waitUpTo } from '../../core/read/up-to.js'
 import { strictMethods } from '../../core/validate/arity.js'
 import { entityName } from '../../core/validate/entity-name.js'
 import { boolean, readFields } from '../../core/validate/options.js'
+import { personalData } from '../../personal/hook.js'
 import type { SqlProjection } from '../../types/index.js'
 import type { OpenTarget } from '../statements/target.js'
 import { definitionOf, digestOfMatch, type ProjectionDefinition } from './options.js'
@@ -55,7 +56,7 @@ export async function projectInto(
   const named = definitionOf(options)
   const { session, info, shutdown } = context
   const stored = session.toKeep(named.filters, 'options.match')
-  const filters = session.personal?.forWriter(
+  const filters = personalData(session)?.forWriter(
     stored,
     'options.match',
     'a projection into SQL',

@@ -9,6 +9,7 @@ import { PlainReading } from '../../core/read/reading.js'
 import { newestPosition, type Session } from '../../core/read/session.js'
 import { querySpec } from '../../core/read/spec.js'
 import { withoutSystemEvents } from '../../core/read/system-events.js'
+import { dataKeys } from '../../personal/hook.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { NOTE_PARTIAL, READ_CHANGES, type TableChanges } from './calls.js'
 import { entitiesOfSubjects } from './changes.js'
@@ -138,7 +139,7 @@ export class Replays {
   /** Makes sure that reads reflect every deletion and erasure that another process may have put into the marks. */
   async #catchUpWithMarks(): Promise<void> {
     await newestPosition(this.#context.session)
-    this.#context.session.keys?.expectErasure(-1)
+    dataKeys(this.#context.session)?.expectErasure(-1)
   }
 
   async #changes(name: string, position: number): Promise<TableChanges> {
@@ -166,7 +167,7 @@ export class Replays {
     const since = await erasures.verified(mark)
     const { newest } = erasures
     // The cache of keys follows the vault by itself, and may not have got this far.
-    if (newest.at >= 0) session.keys?.expectErasure(-1)
+    if (newest.at >= 0) dataKeys(session)?.expectErasure(-1)
     const subjects =
       position < 0 ? new Set<string>() : await erasures.subjectsBetween(since, newest)
     const found = await entitiesOfSubjects(session, this.#definition.filters, subjects, position)
@@ -193,7 +194,8 @@ export class Replays {
     const filters = session.withOtherNames(own, 'options.match')
     const window = { asOf: this.#tables.position }
     const spec = (limit: number | undefined) => querySpec(filters, window, limit)
-    const events = await new PlainReading(eventRequest(session, window, spec, filters)).toArray()
+    const select = session.hook?.filters?.selectionFor(filters)
+    const events = await new PlainReading(eventRequest(session, window, spec, select)).toArray()
     return withoutSystemEvents(events, this.#definition.filters) as readonly RecordedEvent[]
   }
 

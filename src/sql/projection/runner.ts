@@ -18,6 +18,7 @@ import { readHead } from '../../core/read/single-events.js'
 import { withoutSystemEvents } from '../../core/read/system-events.js'
 import { subscribe } from '../../core/subscribe/subscription.js'
 import { CatchUpProgress } from '../../folds/projections/progress.js'
+import { dataKeys } from '../../personal/hook.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import type { ProgramFault } from '../statements/target.js'
 import { register, unregister } from './duplicate-names.js'
@@ -104,7 +105,7 @@ export class Runner implements LeaseHolder {
     this.#tables = tables
     this.#replays = replays
     this.#matches = new MatchChanges(context, definition, tables)
-    this.#failures = new ProjectionFailures(definition, context.session.keys)
+    this.#failures = new ProjectionFailures(definition, dataKeys(context.session))
     // The task uses the system's clock, because it waits for another database.
     this.task = new Task({
       backoff: [POLL_MS, POLL_MS],

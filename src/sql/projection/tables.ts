@@ -4,12 +4,15 @@ import { positionOf } from '../../core/codec/checkpoint.js'
 import type { StoreContext } from '../../core/context.js'
 import { projectionClosed } from '../../core/errors/errors.js'
 import { now } from '../../core/loop/platform.js'
-import { asStored, keyOfEvent } from '../../core/read/event.js'
+import { asStored } from '../../core/read/event.js'
 import { countMissed } from '../../core/read/missed.js'
 import { LogQuery } from '../../core/read/query.js'
+import { dataKeys } from '../../personal/hook.js'
 import { HandlerAttempt } from '../../personal/read/key-use.js'
+import { keyOfEvent } from '../../personal/read/payloads.js'
 import { SkippedEvents } from '../../personal/read/skipped-events.js'
 import { isUndecryptable } from '../../personal/read/undecryptable.js'
+import { fieldChecks } from '../../schemas/payloads/payload-schemas.js'
 import type { Checkpoint, RecordedEvent } from '../../types/index.js'
 import type { ProjectionTarget, Steps, TargetState, Transaction } from '../statements/target.js'
 import { databaseClosed, diverged, eventsExpired, nameTaken, superseded } from './errors.js'
@@ -94,7 +97,7 @@ export class Tables {
     this.#target = target
     this.#ownMatch = digestOfMatch(definition.filters)
     this.skipped = new SkippedEvents(context.session)
-    this.rowUse = context.session.keys && new RowUse()
+    this.rowUse = dataKeys(context.session) && new RowUse()
     this.#onChange = onChange
   }
 
@@ -204,10 +207,11 @@ export class Tables {
       saved.revision === revision
         ? saved
         : { id: saved.id, marks: saved.marks, revision: saved.revision }
-    const tracked = session.keys && new HandlerAttempt(session.keys, undefined)
+    const keys = dataKeys(session)
+    const tracked = keys && new HandlerAttempt(keys, undefined)
     const marks = encodeMarks({
       deletions: NO_DELETIONS,
-      erasures: session.keys && NO_ERASURES,
+      erasures: dataKeys(session) && NO_ERASURES,
       stale: undefined,
       turn: decodeMarks(saved.marks).turn + 1,
     })
@@ -266,7 +270,7 @@ export class Tables {
     { next, removed = [] }: Plan,
     undecryptable?: ReadonlySet<RecordedEvent>,
   ): Promise<boolean> {
-    const { keys, requiredFields } = this.#context.session
+    const [keys, requiredFields] = [dataKeys(this.#context.session), fieldChecks(this.#context)]
     const tracked = keys && new HandlerAttempt(keys, this.rowUse?.at(this.state))
     const { apply } = this.#definition
     const remove = this.#definition.remove as (sql: unknown, entity: string) => unknown
