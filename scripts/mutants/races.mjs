@@ -22,6 +22,14 @@ const SUBMISSIONS = 'remote/submissions.ts'
 /** @type {readonly Race[]} */
 export const races = [
   {
+    name: 'append-bypasses-the-payload-hook',
+    workload: 'encryption',
+    mode: 'embedded',
+    edits: [
+      ['core/append/event-packer.ts', 'const encoder = this.#encoder', 'const encoder = undefined'],
+    ],
+  },
+  {
     name: 'new-order-drops-later-events-of-a-key',
     workload: 'consumers',
     mode: 'embedded',

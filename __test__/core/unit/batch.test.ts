@@ -40,6 +40,7 @@ function source(answer = (count: number) => count): BatchSource & { asked: numbe
   const asked: number[][] = []
   return {
     asked,
+    envelopes: undefined,
     texts: new TextCache(),
     text: (_position, _serial, reference) => strings.text(reference),
     previousLinks(positions) {

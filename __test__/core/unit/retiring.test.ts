@@ -18,6 +18,7 @@ test('a batch that could not be copied is detached by a later attempt', async ()
   const failingOnce: BatchSource = {
     texts: source.texts,
     upcast: undefined,
+    envelopes: undefined,
     text: source.text.bind(source),
     previousLinks: source.previousLinks.bind(source),
     event,

@@ -94,7 +94,7 @@ export interface BatchSource {
   during?<T>(step: () => Promise<T>): Promise<T>
   /** Applies the renames, and the option `upcast`. */
   readonly upcast?: Convert | undefined
-  readonly envelopes?: EnvelopeReader | undefined
+  readonly envelopes: EnvelopeReader | undefined
 }
 
 /** The key that an encrypted event was read with. */
@@ -454,7 +454,7 @@ export class EventBatch {
     view.setUint32(rowsAt + ROW.record, BATCH.bytes, true)
     view.setUint32(rowsAt + ROW.payloadOffset, BATCH.bytes + payload - record, true)
     const texts = this.#textsOf(row)
-    const source = { ...NO_SOURCE, texts, upcast: this.upcast }
+    const source = { ...NO_SOURCE, texts, upcast: this.upcast, envelopes: this.#source.envelopes }
     const batch = new CopyingBatch(bytes, source)
     batch.setKey(rowsAt, this.keyOf(row))
     return batch

@@ -595,6 +595,7 @@ function isoMicroseconds(us: number): string {
 Object.defineProperty(LogEvent, 'lasting', {
   value: decodeEvent(new Uint8Array(BATCH.bytes), {
     texts: { get: () => undefined },
+    envelopes: undefined,
     text: () => '',
     previousLinks: () => new Uint8Array(),
     event: () => new Uint8Array(),
