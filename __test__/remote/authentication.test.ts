@@ -3,7 +3,7 @@ import { connect } from 'node:net'
 import { setImmediate as turn } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { generateKey, Store } from '../../index.js'
-import { keyRing } from '../../src/core/validate/secrets.js'
+import { keyRing } from '../../src/files/secrets.js'
 import {
   acceptChallenge,
   answerChallenge,

@@ -5,10 +5,10 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { describe, isRecord, messageOf } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { env } from '../core/loop/platform.js'
-import { isUrl } from '../core/validate/directory.js'
 import { readFields } from '../core/validate/options.js'
 import { suggest } from '../core/validate/suggestion.js'
 import { wellFormed } from '../core/validate/text.js'
+import { isUrl } from '../files/directory.js'
 import type { BucketCredentials } from '../types/index.js'
 
 export interface S3Location {

@@ -3,11 +3,11 @@
 import { readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../core/errors/errors.js'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
-import { createStoreFile } from '../core/files/file-access.js'
-import { syncFolder } from '../core/files/folders.js'
-import { withReserve } from '../core/files/reserve.js'
 import { parseJson, stringifyJson } from '../core/loop/platform.js'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../files/bounded-reads.js'
+import { createStoreFile } from '../files/file-access.js'
+import { syncFolder } from '../files/folders.js'
+import { withReserve } from '../files/reserve.js'
 
 export const BUCKET_FILE = 'BUCKET'
 /**

@@ -1,6 +1,6 @@
 // The types with which commands are declared, and the readers of values that several commands take.
 import { env } from 'node:process'
-import { plainLine } from '../core/codec/plain-text.js'
+import { plainLine } from '../files/plain-text.js'
 import type { Terminal } from './terminal.js'
 
 export interface Option {

@@ -2,8 +2,8 @@
 // line.
 
 import { env } from 'node:process'
-import { plainText } from '../core/codec/plain-text.js'
-import { readTextFile } from '../core/files/bounded-reads.js'
+import { readTextFile } from '../files/bounded-reads.js'
+import { plainText } from '../files/plain-text.js'
 import { checkIntegrity, type Integrity, readIntegrity, trustedHead } from '../integrity/options.js'
 import { lacksKeys } from '../stats/stats.js'
 import { contextOf, type Store } from '../store.js'

@@ -1,7 +1,7 @@
 // The options with which `serve` runs as a node of a cluster.
 
 import { READS } from '../cluster/options.js'
-import { plainLine } from '../core/codec/plain-text.js'
+import { plainLine } from '../files/plain-text.js'
 import { checkedAddress } from '../remote/rpc/address.js'
 import { entriesOf, TOKEN } from '../server/core/tokens.js'
 import { readTexts } from '../server/core/watched-files.js'

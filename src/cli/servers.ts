@@ -1,8 +1,8 @@
 // Connects commands to a server instead of a directory. No message here shows a token, or a URL that may have one.
 
-import { plainLine, plainText } from '../core/codec/plain-text.js'
 import { TetralogError } from '../core/errors/errors.js'
-import { readTextFile } from '../core/files/bounded-reads.js'
+import { readTextFile } from '../files/bounded-reads.js'
+import { plainLine, plainText } from '../files/plain-text.js'
 import { checkedCredentials, isServerUrl, type TlsSettings } from '../remote/rpc/address.js'
 import { isAboutCertificate } from '../remote/rpc/certificate-refusal.js'
 import { Store } from '../store.js'

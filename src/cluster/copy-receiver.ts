@@ -3,8 +3,8 @@
 import { createHash } from 'node:crypto'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { syncFile } from '../core/files/file-sync.js'
 import { parseJson } from '../core/loop/platform.js'
+import { syncFile } from '../files/file-sync.js'
 import type { Progress } from '../types/index.js'
 import { type CopyLine, isCopied } from './copy-stream.js'
 

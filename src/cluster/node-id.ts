@@ -4,9 +4,9 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fromSystem } from '../core/errors/errors.js'
-import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
-import { giveAccessTo, storeAccessIn } from '../core/files/file-access.js'
-import { syncFile } from '../core/files/file-sync.js'
+import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../files/bounded-reads.js'
+import { giveAccessTo, storeAccessIn } from '../files/file-access.js'
+import { syncFile } from '../files/file-sync.js'
 import { hashOf, randomId } from './items.js'
 
 export const NODE_FILE = 'NODE'

@@ -15,7 +15,6 @@ import { parseJson, randomUUID } from '../core/loop/platform.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import { checkStrings } from '../core/read/filter.js'
 import { querySpec, streamSpec } from '../core/read/spec.js'
-import { directoryOf } from '../core/validate/directory.js'
 import { entityName } from '../core/validate/entity-name.js'
 import {
   boolean,
@@ -24,6 +23,7 @@ import {
   optionalSignal,
   readFields,
 } from '../core/validate/options.js'
+import { directoryOf } from '../files/directory.js'
 import { refreshProjections } from '../folds/projections/deletion-watch.js'
 import { refusePlaintext } from '../personal/append/admission.js'
 import { knownDeclarations, personalData } from '../personal/hook.js'

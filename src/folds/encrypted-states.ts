@@ -2,7 +2,7 @@
 // subjects, so erasing any one subject makes the state unreadable. Such a state is saved under a separate name, beside
 // the plain state that retention rules rely on.
 import { hkdfSync } from 'node:crypto'
-import { KEY_BYTES } from '../core/validate/secrets.js'
+import { KEY_BYTES } from '../files/secrets.js'
 import { decryptBytes, encryptBytes, joined } from '../personal/codec/cipher.js'
 import type { DataKey, DataKeys } from '../personal/codec/envelope.js'
 import { keyOfEvent } from '../personal/read/payloads.js'

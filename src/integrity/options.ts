@@ -1,12 +1,12 @@
 // The option `integrity`. Its form is validated during the call, and its secrets are read each time the store is
 // opened.
 
-import { encodingAdvice, plainText } from '../core/codec/plain-text.js'
 import { perStore } from '../core/context.js'
 import { isRecord } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { type Fields, readFields } from '../core/validate/options.js'
-import { checkSecret, type KeyRing, keyRing, readSecret } from '../core/validate/secrets.js'
+import { encodingAdvice, plainText } from '../files/plain-text.js'
+import { checkSecret, type KeyRing, keyRing, readSecret } from '../files/secrets.js'
 import { type HeadText, parseHead } from '../proof/signed-formats.js'
 import type { Secret } from '../types/index.js'
 import { parseSigner, type Signer } from './signer.js'

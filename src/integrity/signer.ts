@@ -1,9 +1,9 @@
 // The key that signs heads, in the text form of Go's sumdb/note. No message quotes it.
 import { createPrivateKey, createPublicKey, hash, type KeyObject, sign } from 'node:crypto'
-import { encodingAdvice } from '../core/codec/plain-text.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { fillRandom } from '../core/loop/platform.js'
 import { refuseExtraArguments } from '../core/validate/arity.js'
+import { encodingAdvice } from '../files/plain-text.js'
 import { ED25519, KEY_NAME } from '../proof/signed-formats.js'
 
 const KEY_BYTES = 32

@@ -7,17 +7,17 @@ import { BUCKET_FILE, RESTORED_FILE } from '../bucket/record.js'
 import { COPIED } from '../cluster/copy-stream.js'
 import { lockDirectory } from '../core/addon/binding.js'
 import { fromNative, hasCode, invalidArgument } from '../core/errors/errors.js'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
-import { refuseBuildFolder } from '../core/files/build-folders.js'
+import { now, pid, platform, wait } from '../core/loop/platform.js'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../files/bounded-reads.js'
+import { refuseBuildFolder } from '../files/build-folders.js'
 import {
   createStoreFile,
   type FileAccess,
   giveAccessTo,
   makePrivateFolder,
   storeAccessIn,
-} from '../core/files/file-access.js'
-import { syncFolder } from '../core/files/folders.js'
-import { now, pid, platform, wait } from '../core/loop/platform.js'
+} from '../files/file-access.js'
+import { syncFolder } from '../files/folders.js'
 import type { OpenOptions } from './options.js'
 
 /**

@@ -10,9 +10,9 @@ import { AHEAD_FILE, setAsideProblem } from '../cluster/interface/former-copies.
 import { lockDirectory } from '../core/addon/binding.js'
 import type { StoreContext } from '../core/context.js'
 import { fromNative, fromSystem } from '../core/errors/errors.js'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../core/files/bounded-reads.js'
 import { clearInterval, dateNow, setInterval } from '../core/loop/platform.js'
 import { TIMEOUTS } from '../core/loop/timeouts.js'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../files/bounded-reads.js'
 import { defaultVault, VAULT_FOLDER } from './default-vault.js'
 
 const PREFIX = 'tetralog-node-'

@@ -4,7 +4,7 @@
 // functions verify such a head, that an event is part of it, or that a later head extends it. They need neither the
 // addon nor Node.js.
 
-import { encodingAdvice } from '../core/codec/plain-text.js'
+import { encodingAdvice } from '../files/plain-text.js'
 import { fromBase64, hashOf } from './bytes.js'
 import { type ProvedEvent, readExtra } from './event.js'
 import { checkConsistency, checkInclusion } from './merkle.js'

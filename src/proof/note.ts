@@ -2,7 +2,7 @@
 import { hashes, verify } from '@noble/ed25519'
 import { sha256, sha512 } from '@noble/hashes/sha2.js'
 import { bytesToHex, concatBytes } from '@noble/hashes/utils.js'
-import { encodingAdvice, plainLine, plainText } from '../core/codec/plain-text.js'
+import { encodingAdvice, plainLine, plainText } from '../files/plain-text.js'
 import { fromBase64, utf8 } from './bytes.js'
 import { refuse } from './refusal.js'
 import { ED25519, KEY_NAME } from './signed-formats.js'

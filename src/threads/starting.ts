@@ -3,8 +3,8 @@ import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
 import type { Transferable, Worker } from 'node:worker_threads'
-import { requireInstalled } from '../core/files/installed.js'
 import { emitWarning, getBuiltinModule } from '../core/loop/platform.js'
+import { requireInstalled } from '../files/installed.js'
 
 /** A warning that a thread forwards, because the program's listeners would not see it there. */
 export interface ThreadWarning {

@@ -9,7 +9,6 @@ import { invalidArgument } from '../core/errors/errors.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import { EVERYTHING } from '../core/read/filter.js'
 import { isUint8 } from '../core/validate/bytes.js'
-import { directoryOf, isUrl } from '../core/validate/directory.js'
 import {
   boolean,
   type Fields,
@@ -18,6 +17,7 @@ import {
   readFields,
 } from '../core/validate/options.js'
 import { progressListener } from '../core/validate/progress.js'
+import { directoryOf, isUrl } from '../files/directory.js'
 import { checkSubject } from '../personal/codec/envelope.js'
 import type { BackupOptions, ExportOptions, Progress, TransferOptions } from '../types/index.js'
 

@@ -5,9 +5,9 @@ import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { fromSystem, invalidArgument } from '../core/errors/errors.js'
-import { giveAccess, privateAccessIn } from '../core/files/file-access.js'
-import { syncFile } from '../core/files/file-sync.js'
 import { randomBytes } from '../core/loop/platform.js'
+import { giveAccess, privateAccessIn } from '../files/file-access.js'
+import { syncFile } from '../files/file-sync.js'
 import { zstdCompressed } from './zstd.js'
 
 /** File extensions that imply a format or compression which exports do not support, even if `.gz` or `.zst` follows. */

@@ -1,4 +1,4 @@
-// Replaces node:fs/promises and core/files/file-sync.ts for the product. Each call is a step, and works on the real files.
+// Replaces node:fs/promises and files/file-sync.ts for the product. Each call is a step, and works on the real files.
 import * as fs from 'node:fs'
 import { latency, note, sleep } from '../scheduler.js'
 

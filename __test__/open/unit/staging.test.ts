@@ -16,7 +16,7 @@ vi.mock('node:fs/promises', async (load) => {
   const real = await load<typeof import('node:fs/promises')>()
   return { ...real, rename: vi.fn(real.rename) }
 })
-vi.mock('../../../src/core/files/folders.js', () => ({ syncFolder: async () => {} }))
+vi.mock('../../../src/files/folders.js', () => ({ syncFolder: async () => {} }))
 vi.mock('../../../src/core/loop/platform.js', async (load) => ({
   ...(await load<object>()),
   get platform() {

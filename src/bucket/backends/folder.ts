@@ -17,14 +17,14 @@ import {
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { messageOf } from '../../core/errors/describe.js'
+import { platform, randomBytes } from '../../core/loop/platform.js'
 import {
   type FileAccess,
   giveAccess,
   makeFolder,
   privateAccessIn,
-} from '../../core/files/file-access.js'
-import { syncData, syncFile } from '../../core/files/file-sync.js'
-import { platform, randomBytes } from '../../core/loop/platform.js'
+} from '../../files/file-access.js'
+import { syncData, syncFile } from '../../files/file-sync.js'
 import type { Backend, BackendCall } from './backend.js'
 import type { PageVisitor, ReadExtent } from './bucket.js'
 import { FileCalls } from './file-calls.js'

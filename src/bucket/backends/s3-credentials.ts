@@ -1,6 +1,6 @@
 // The credentials that sign requests to S3. Only `auth=aws` loads AWS's provider, which may contact a metadata service.
-import { requireInstalled } from '../../core/files/installed.js'
-import { loadPeers } from '../../core/files/peers.js'
+import { requireInstalled } from '../../files/installed.js'
+import { loadPeers } from '../../files/peers.js'
 import type { BucketCredentials } from '../../types/index.js'
 import type { S3Location } from '../location.js'
 import { Refusal } from './retries.js'

@@ -11,7 +11,7 @@ import {
   nativeStore,
   type OnOutcomes,
 } from '../../core/addon/binding.js'
-import { refuseBuildFolder } from '../../core/files/build-folders.js'
+import { refuseBuildFolder } from '../../files/build-folders.js'
 import type { Integrity } from '../../integrity/options.js'
 import type { BucketLocation } from '../location.js'
 import { BUCKET_FILE, readBucketRecord } from '../record.js'

@@ -1,5 +1,5 @@
 import { NOTE_BACKUP, SAVED_INDEX } from '../../cluster/interface/calls.js'
-import { directoryOf } from '../../core/validate/directory.js'
+import { directoryOf } from '../../files/directory.js'
 import { backUpWithVault } from '../../open/default-vault.js'
 import { contextOf } from '../../store.js'
 import { BUCKET } from '../buckets.js'

@@ -1,4 +1,4 @@
-import { generateKey } from '../../core/validate/secrets.js'
+import { generateKey } from '../../files/secrets.js'
 import { generateSigner } from '../../integrity/signer.js'
 import { Store } from '../../store.js'
 import { command, OUTPUT, UsageError } from '../command.js'

@@ -1,6 +1,6 @@
 import { foreignFileAdvice } from '../../core/close.js'
 import { stringifyJson } from '../../core/loop/platform.js'
-import { directoryOf } from '../../core/validate/directory.js'
+import { directoryOf } from '../../files/directory.js'
 import { repairOptions } from '../../open/options.js'
 import { repair as repairStore } from '../../open/repair.js'
 import type { LostValue, RepairReport } from '../../types/index.js'

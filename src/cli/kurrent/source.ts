@@ -7,8 +7,8 @@ import {
   type SecureClientSessionOptions,
 } from 'node:http2'
 import { unescape as decoded } from 'node:querystring'
-import { plainText } from '../../core/codec/plain-text.js'
-import { readTextFile } from '../../core/files/bounded-reads.js'
+import { readTextFile } from '../../files/bounded-reads.js'
+import { plainText } from '../../files/plain-text.js'
 import { InfoResponse, ListRequest } from '../../kurrent/messages/groups.js'
 import { END, type EventRecord } from '../../kurrent/messages/shared.js'
 import {

@@ -11,8 +11,8 @@ import {
   type TetralogError,
 } from '../../core/errors/errors.js'
 import { parseJson } from '../../core/loop/platform.js'
-import { KEY_BYTES } from '../../core/validate/secrets.js'
 import { wellFormed } from '../../core/validate/text.js'
+import { KEY_BYTES } from '../../files/secrets.js'
 import { NONCE_BYTES, putNonce, TAG_BYTES } from './cipher.js'
 
 export const ENVELOPE_MEMBER = '$encrypted'

@@ -4,7 +4,7 @@
 
 import { createHmac } from 'node:crypto'
 import { keyError } from '../../core/errors/errors.js'
-import type { KeyRing } from '../../core/validate/secrets.js'
+import type { KeyRing } from '../../files/secrets.js'
 
 export const REWRAPPED = 'rewrapped'
 

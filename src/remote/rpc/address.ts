@@ -1,12 +1,12 @@
 // Validates a server's address and the settings for connecting to it.
 
 import { decodedText } from '../../core/codec/decoding.js'
-import { encodingAdvice, plainLine, plainText } from '../../core/codec/plain-text.js'
 import { describe, messageOf } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { getBuiltinModule } from '../../core/loop/platform.js'
 import { isUint8 } from '../../core/validate/bytes.js'
 import type { Fields } from '../../core/validate/options.js'
+import { encodingAdvice, plainLine, plainText } from '../../files/plain-text.js'
 
 /** Certificates and a private key, all as PEM text. */
 export interface TlsSettings {

@@ -5,7 +5,7 @@ import { timingSafeEqual } from 'node:crypto'
 import { deriveKey, keyId, writeMac } from '../../core/addon/binding.js'
 import { keyError } from '../../core/errors/errors.js'
 import { randomBytes } from '../../core/loop/platform.js'
-import type { KeyRing } from '../../core/validate/secrets.js'
+import type { KeyRing } from '../../files/secrets.js'
 
 const CONTEXT = 'tetralog 2026-12-26 connection key'
 const CHALLENGE_BYTES = 32

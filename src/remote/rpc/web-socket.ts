@@ -1,7 +1,7 @@
 // The network transport for RPC. It uses a WebSocket, because HTTP proxies let those through.
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
-import { requireInstalled } from '../../core/files/installed.js'
+import { requireInstalled } from '../../files/installed.js'
 import type { Transport } from './channel.js'
 
 export const SUBPROTOCOL = 'tetralog.1'

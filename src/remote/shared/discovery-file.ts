@@ -1,10 +1,10 @@
 // The discovery file LINK, in which the writer of a directory publishes where it listens.
 import { type FileHandle, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readFileAtMost, SMALL_FILE_BYTES } from '../../core/files/bounded-reads.js'
-import { giveAccess } from '../../core/files/file-access.js'
-import { withReserve } from '../../core/files/reserve.js'
 import { now, parseJson, pid, platform, stringifyJson, wait } from '../../core/loop/platform.js'
+import { readFileAtMost, SMALL_FILE_BYTES } from '../../files/bounded-reads.js'
+import { giveAccess } from '../../files/file-access.js'
+import { withReserve } from '../../files/reserve.js'
 
 const NAME = 'LINK'
 /** How long a writer waits for readers to close the previous file. */

@@ -1,10 +1,10 @@
 // The `admin` token that a server generates, and the file in the store's directory that keeps it across restarts.
 import { link, lstat, open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readFileAtMost } from '../../core/files/bounded-reads.js'
-import { syncFile } from '../../core/files/file-sync.js'
-import { syncFolder } from '../../core/files/folders.js'
 import { randomBytes, randomUUID } from '../../core/loop/platform.js'
+import { readFileAtMost } from '../../files/bounded-reads.js'
+import { syncFile } from '../../files/file-sync.js'
+import { syncFolder } from '../../files/folders.js'
 import { writersOf } from '../../remote/shared/discovery-file.js'
 
 const TOKEN_BYTES = 24

@@ -1,11 +1,11 @@
 // Reloads files when they change. It polls and compares their contents, because change notifications and modification times are
 // unreliable where symbolic links are swapped, as in Kubernetes volumes.
 
-import { plainText } from '../../core/codec/plain-text.js'
 import { fromSystem, hasCode } from '../../core/errors/errors.js'
-import { readTextFile } from '../../core/files/bounded-reads.js'
 import type { Conditions } from '../../core/health/conditions.js'
 import { Task } from '../../core/loop/task.js'
+import { readTextFile } from '../../files/bounded-reads.js'
+import { plainText } from '../../files/plain-text.js'
 import type { ErrorDetails } from '../../types/errors.js'
 import type { Problem } from '../../types/index.js'
 

@@ -4,10 +4,10 @@ import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { MessagePort } from 'node:worker_threads'
-import { plainLine } from '../../core/codec/plain-text.js'
 import { describe } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { boolean, integer, oneOf, readFields } from '../../core/validate/options.js'
+import { plainLine } from '../../files/plain-text.js'
 
 const DEFAULT_PORT = 2113
 const MAX_NAME_LENGTH = 100

@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import process from 'node:process'
 import { fileURLToPath } from 'node:url'
-import { describe } from '../errors/describe.js'
-import { invalidArgument } from '../errors/errors.js'
-import { wellFormed } from './text.js'
+import { describe } from '../core/errors/describe.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { wellFormed } from '../core/validate/text.js'
 
 /** Returns the absolute path, because the process may change its directory while the store is open. */
 export function directoryOf(path: unknown, argument = 'path'): string {

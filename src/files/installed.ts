@@ -1,8 +1,8 @@
 // Finds the installed package at run time. A program's bundle has only the files that it imports, so others are loaded
 // this way.
 import { isAbsolute } from 'node:path'
-import { invalidArgument } from '../errors/errors.js'
-import { getBuiltinModule } from '../loop/platform.js'
+import { invalidArgument } from '../core/errors/errors.js'
+import { getBuiltinModule } from '../core/loop/platform.js'
 
 /**
  * Returns a `require` that resolves from the installed package. If it is not installed, throws an error about

@@ -2,7 +2,7 @@
 // tool, because a `dist` or `build` may be anybody's.
 import { closeSync, existsSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { invalidArgument } from '../errors/errors.js'
+import { invalidArgument } from '../core/errors/errors.js'
 import { SMALL_FILE_BYTES } from './bounded-reads.js'
 
 /** The entries of its folder that `next build` keeps. */

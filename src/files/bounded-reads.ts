@@ -1,7 +1,7 @@
 // Reads whole files and streams from outside, each with a maximum. See docs/internals/limits.md.
 import { type FileHandle, open } from 'node:fs/promises'
-import { decodedText } from '../codec/decoding.js'
-import { coded } from '../errors/errors.js'
+import { decodedText } from '../core/codec/decoding.js'
+import { coded } from '../core/errors/errors.js'
 
 /** The maximum for a file with keys, tokens, certificates or settings. */
 export const SMALL_FILE_BYTES = 16 * 1024 * 1024

@@ -4,7 +4,7 @@
 import { constants } from 'node:fs'
 import { type FileHandle, mkdir, open, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { platform } from '../loop/platform.js'
+import { platform } from '../core/loop/platform.js'
 
 /** The owner, group and modes for new files and folders. */
 export interface FileAccess {

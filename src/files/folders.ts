@@ -1,5 +1,5 @@
 import { open } from 'node:fs/promises'
-import { platform } from '../loop/platform.js'
+import { platform } from '../core/loop/platform.js'
 import { syncFile } from './file-sync.js'
 
 /** Syncs a directory, which makes the creation, renaming and removal of its files durable. */

@@ -2,13 +2,13 @@
 import { open, realpath } from 'node:fs/promises'
 import { isAbsolute, relative, sep } from 'node:path'
 import process from 'node:process'
-import type { Secret } from '../../types/index.js'
-import { NOT_TEXT, textIfValid } from '../codec/decoding.js'
-import { encodingAdvice, plainText } from '../codec/plain-text.js'
-import { isRecord } from '../errors/describe.js'
-import { invalidArgument, wrapThrown } from '../errors/errors.js'
-import { piecesOf, readAtMost, SMALL_FILE_BYTES } from '../files/bounded-reads.js'
-import { fillRandom, platform } from '../loop/platform.js'
+import { NOT_TEXT, textIfValid } from '../core/codec/decoding.js'
+import { isRecord } from '../core/errors/describe.js'
+import { invalidArgument, wrapThrown } from '../core/errors/errors.js'
+import { fillRandom, platform } from '../core/loop/platform.js'
+import type { Secret } from '../types/index.js'
+import { piecesOf, readAtMost, SMALL_FILE_BYTES } from './bounded-reads.js'
+import { encodingAdvice, plainText } from './plain-text.js'
 
 export const KEY_BYTES = 32
 const KEY_TEXT = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
