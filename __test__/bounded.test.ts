@@ -14,7 +14,8 @@ const SIGNALS = /new AbortController|AbortSignal\.any/g
 const files = readdirSync(new URL('../src', import.meta.url), { recursive: true, encoding: 'utf8' })
   .map((file) => file.replaceAll('\\', '/'))
   .filter((file) => file.endsWith('.ts') && !file.startsWith('client/'))
-const serves = (file: string): boolean => /^(?:server|rpc)\//.test(file)
+const isOfServer = (file: string): boolean => /^(?:server\/(?!program\/)|kurrent\/)/.test(file)
+const serves = (file: string): boolean => isOfServer(file) || file.startsWith('remote/rpc/')
 const rows = [
   ...read('docs/internals/limits.md').matchAll(/^\| `(.+?)` \| (\d+) \|.+\|(.+)\|$/gm),
 ].map(([, file = '', sites, limits = '']) => ({ file, sites: Number(sites), limits }))
@@ -22,11 +23,7 @@ const rows = [
 function sitesIn(file: string): number {
   const code = codeOf(file)
   const count = (pattern: RegExp): number => code.match(pattern)?.length ?? 0
-  return (
-    count(READS) +
-    (serves(file) ? count(TURNS) : 0) +
-    (file.startsWith('server/') ? count(SIGNALS) : 0)
-  )
+  return count(READS) + (serves(file) ? count(TURNS) : 0) + (isOfServer(file) ? count(SIGNALS) : 0)
 }
 
 test('the table has every site that reads outside bytes or works for a token', () => {

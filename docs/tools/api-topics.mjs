@@ -30,13 +30,14 @@ export const TOPICS = [
     file: 'events',
     title: 'Events and appends',
     summary: 'New and recorded events, append conditions, receipts, schemas, ids and clocks.',
-    sources: /^types\/(events|appends|transactions|schemas)$|^log\/codec\//,
+    sources: /^types\/(events|appends|transactions|schemas)$|^core\/codec\//,
   },
   {
     file: 'reading',
     title: 'Reading',
     summary: 'Filters, queries, subscriptions and indexes.',
-    sources: /^types\/(filters|reads|following|indexes)$|^log\/read\//,
+    sources:
+      /^types\/(filters|reads|following|indexes)$|^core\/read\/|^integrity\/(links|exported-event)$/,
   },
   {
     file: 'folds',
@@ -60,7 +61,7 @@ export const TOPICS = [
     file: 'keys',
     title: 'Encryption and integrity',
     summary: 'Personal data, vaults, erasure, keys and signers.',
-    sources: /^types\/(personal|keys)$|^base\/(secrets|signer)$/,
+    sources: /^types\/(personal|keys)$|\/(secrets|signer)$/,
   },
   {
     file: 'backups',

@@ -1,7 +1,7 @@
-// Store.open(). This folder is the only place that assembles a store. Features are written against a `StoreContext`,
-// and do not know where the writer runs. The modules here build that context for each mode: embedded.ts when this
-// thread is the writer, shared/ when several processes share a directory, connected.ts for a server, and node.ts for a
-// cluster node. handlers.ts binds the writer's calls to the features that implement them.
+// Store.open(). This folder is the only place that assembles a store. The parts, which parts.ts lists, are written
+// against a `StoreContext`, and do not know where the writer runs. The modules here build that context for each mode:
+// embedded.ts when this thread is the writer, shared/ when several processes share a directory, connected.ts for a
+// server, and node.ts for a cluster node.
 //
 // This module supplies the directory and the vault if the program has left them out, and path.ts opens the files.
 

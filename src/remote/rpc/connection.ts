@@ -69,7 +69,7 @@ export interface ConnectionOptions {
   readonly context: StoreContext
   /** The writer's calls, by name. */
   readonly calls: ReadonlyMap<string, Pick<CallHandler, 'declared'>>
-  /** Reading calls that features add to `READING_CALLS`. */
+  /** Reading calls that other parts add to `READING_CALLS`. */
   readonly moreReads?: Readonly<Record<string, ReadingRow>>
   /** The client's permission. */
   readonly right: Permission
