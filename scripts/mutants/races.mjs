@@ -339,13 +339,13 @@ export const races = [
     name: 'problem-stays-in-its-process',
     workload: 'problems',
     mode: 'connected',
-    edits: [['remote/rpc/conditions.ts', 'rpc.sendConditions(list)', 'list']],
+    edits: [['remote/rpc/problem-sharing.ts', 'rpc.sendConditions(list)', 'list']],
   },
   {
     name: 'problem-stays-on-its-node',
     workload: 'problems',
     mode: 'nodes',
-    edits: [['cluster/conditions.ts', 'own.length > 0 ? own : undefined', 'undefined']],
+    edits: [['cluster/problem-sharing.ts', 'own.length > 0 ? own : undefined', 'undefined']],
   },
   {
     name: 'silent-node-counts-as-healthy',

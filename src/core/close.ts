@@ -1,6 +1,6 @@
 // Closes a store, after waiting for the writing calls that were made before.
 
-import { noteClosing } from './closing.js'
+import { noteClosing } from './closing-directories.js'
 import type { StoreContext } from './context.js'
 import { fromNative } from './errors/errors.js'
 import { logLeftBehind } from './health/conditions.js'

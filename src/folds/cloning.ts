@@ -2,7 +2,7 @@
 // cyclic references are preserved. Deeply frozen objects are constants, which the copy shares.
 import { types } from 'node:util'
 import { isPlainDate } from '../core/codec/plain-date.js'
-import { flawOf, isBuiltIn, isPlain } from './copying.js'
+import { flawOf, isBuiltIn, isPlain } from './serialising.js'
 
 /** The estimated size of the largest state that is copied. */
 const MAX_BYTES = 1 << 20

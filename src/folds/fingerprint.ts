@@ -7,7 +7,7 @@ import { kindOf } from '../core/codec/contents.js'
 import { perProcess, randomUUID } from '../core/loop/platform.js'
 import type { Session } from '../core/read/session.js'
 import type { EventType, Fold } from '../types/index.js'
-import { isPlain } from './copying.js'
+import { isPlain } from './serialising.js'
 import type { FoldFingerprint, SavedHead } from './snapshots/saved-states.js'
 
 /** The revision under which a fold without one saves its states, and finds corrections. */

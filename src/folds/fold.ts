@@ -13,10 +13,10 @@ import { snapshotName } from '../core/validate/text.js'
 import { isUndecryptable } from '../personal/read/undecryptable.js'
 import type { EventType, Fold, RecordedEvent } from '../types/index.js'
 import { resultOfApply } from './apply-event.js'
-import { serialiseState } from './copying.js'
 import { type StateKeys, withKeysOf } from './encrypted-states.js'
 import type { FoldInput } from './input.js'
 import type { EventSizes } from './recent-states.js'
+import { serialiseState } from './serialising.js'
 import { initialStateOf, sharesObjects, watchingShared } from './shared-objects.js'
 
 const MAX = Number.MAX_SAFE_INTEGER

@@ -12,7 +12,7 @@ import {
 import type { ProgressOptions } from '../core/addon/progress.js'
 import { runWithProgress } from '../core/addon/progress.js'
 import { closeStore } from '../core/close.js'
-import { explainClosing } from '../core/closing.js'
+import { explainClosing } from '../core/closing-directories.js'
 import type { StoreContext, WriterContext } from '../core/context.js'
 import { channels, traced } from '../core/health/telemetry.js'
 import { weakRef } from '../core/loop/platform.js'

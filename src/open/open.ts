@@ -17,7 +17,6 @@ import { invalidArgument } from '../core/errors/errors.js'
 import { directoryOf } from '../files/directory.js'
 import { openWithKeys } from '../integrity/protect.js'
 import type { StoreOptions } from '../types/index.js'
-import { admitted } from './admitting.js'
 import {
   defaultVault,
   followsDefaultVault,
@@ -30,6 +29,7 @@ import { type ContextOf, openEncrypting } from './encryption.js'
 import { withHome } from './from-base.js'
 import { type OpenOptions, storeOptions } from './options.js'
 import { openPath } from './path.js'
+import { admitted } from './schema-checks.js'
 import { makeTemporaryDirectory } from './temporary.js'
 
 type Options = StoreOptions<unknown> | undefined

@@ -8,7 +8,7 @@ import { AcceptGate } from './core/accept-gate.js'
 import { tlsServer } from './core/certificates.js'
 import { LIMITS } from './core/limits.js'
 import { Port, type Responder } from './core/port.js'
-import { HttpError, refuseSocket } from './core/problem.js'
+import { HttpError, refuseSocket } from './core/problem-details.js'
 import type { ServeSettings } from './program/options.js'
 
 const LIVE = {

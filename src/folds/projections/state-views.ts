@@ -6,7 +6,7 @@ import { isArrayBuffer, isDataView, isDate, isMap, isSet } from 'node:util/types
 import { isObject, kindOf } from '../../core/codec/contents.js'
 import { CodedError, invalidArgument } from '../../core/errors/coded-error.js'
 import type { ReadonlyState, WritableState } from '../../types/index.js'
-import { isBuiltIn, isPlain } from '../copying.js'
+import { isBuiltIn, isPlain } from '../serialising.js'
 
 type Members = Record<PropertyKey, unknown>
 type Collection = Map<unknown, unknown> | Set<unknown>

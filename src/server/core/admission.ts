@@ -7,7 +7,7 @@ import { Share } from '../../remote/rpc/share.js'
 import { type Access, type Caller, type Credentials, EXPIRED } from './access.js'
 import type { ServerConnection } from './connection.js'
 import type { Limits } from './limits.js'
-import { stopping, tooMany } from './problem.js'
+import { stopping, tooMany } from './problem-details.js'
 
 /** The number of calls in progress in each pool. */
 export interface Load {

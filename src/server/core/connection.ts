@@ -3,7 +3,7 @@ import type { ServerHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
 import { clearTimeout, setTimeout } from '../../core/loop/platform.js'
 import type { Limits } from './limits.js'
-import { HttpError, refuseSocket } from './problem.js'
+import { HttpError, refuseSocket } from './problem-details.js'
 
 /** How long a closing connection has to flush its last bytes. */
 const CLOSING_MS = 2000

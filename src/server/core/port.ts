@@ -18,7 +18,7 @@ import type { AcceptGate } from './accept-gate.js'
 import { ServerConnection } from './connection.js'
 import type { Limits } from './limits.js'
 import { watchOpenFiles } from './open-files.js'
-import { HttpError, refuseSocket } from './problem.js'
+import { HttpError, refuseSocket } from './problem-details.js'
 
 /** Handles the requests, WebSockets and HTTP/2 streams that arrive on a port. */
 export interface Responder {

@@ -6,7 +6,7 @@ import { describe } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
 import { transcoded, UnreadableInput } from '../../transfer/text.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 
 /** Returns valid UTF-8 without a byte-order mark. `limit` applies both before and after the conversion. */

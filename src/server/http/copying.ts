@@ -17,7 +17,7 @@ import {
 } from '../../core/loop/platform.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 import type { HttpExchange } from './exchange.js'
 import type { HttpCall } from './route.js'
 

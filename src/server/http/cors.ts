@@ -1,6 +1,6 @@
 // CORS for pages that send a bearer token. Credentials are never allowed, so the cookie stays with the server's own origin.
 import type { IncomingHttpHeaders } from 'node:http'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 
 type Headers = Readonly<Record<string, string | number>>
 

@@ -7,7 +7,7 @@ import { describe } from '../../core/errors/describe.js'
 import { hasCode, invalidArgument } from '../../core/errors/errors.js'
 import { contextOf, type Store } from '../../store.js'
 import type { NewEvent, Receipt } from '../../types/index.js'
-import { HttpError, httpErrorOf } from '../core/problem.js'
+import { HttpError, httpErrorOf } from '../core/problem-details.js'
 import { RestrictedSession } from '../core/restricted-session.js'
 
 /** Proxies that compress make an ETag weak. Its version stays exact. */

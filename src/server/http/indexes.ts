@@ -1,7 +1,7 @@
 // The routes of declared indexes.
 import { describe } from '../../core/errors/describe.js'
 import type { IndexDefinition } from '../../types/index.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 import { readObject } from './bodies.js'
 import { inPath, JSON_TYPE, json } from './describing.js'
 import type { Route } from './route.js'

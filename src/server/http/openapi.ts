@@ -1,6 +1,6 @@
 // The OpenAPI document, generated from the route table.
 import { version } from '../../core/addon/binding.js'
-import { PROBLEM_TYPE } from '../core/problem.js'
+import { PROBLEM_TYPE } from '../core/problem-details.js'
 import type { Parameter, ResponseSpec, Route, Schema } from './route.js'
 import { ref, SCHEMAS, TEXT } from './schemas.js'
 

@@ -6,7 +6,7 @@ import { parseJson } from '../../core/loop/platform.js'
 import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
 import type { EventText } from '../../transfer/event-texts.js'
 import { inOneLine, memberTexts } from '../../transfer/json-text.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 import { SLICE_BYTES } from './exchange.js'
 
 /** Members that are needed as text. */

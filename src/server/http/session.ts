@@ -1,6 +1,6 @@
 // Exchanges a token or a sign-in code for a session cookie. Browsers need one, because an EventSource cannot send an Authorization header.
 import { invalidArgument } from '../../core/errors/errors.js'
-import { HttpError } from '../core/problem.js'
+import { HttpError } from '../core/problem-details.js'
 import { readObject } from './bodies.js'
 import type { HttpCall } from './route.js'
 
