@@ -7,7 +7,7 @@ import type { Permission } from './permissions.js'
  * - `embedded`: the writer runs in this thread.
  * - `shared`: this thread reads the files itself, and calls whichever process of the directory is the writer.
  * - `attached`: a server's thread reads through its program's engine, and calls that program's writer.
- * - `connected`: reads and writes both go through a server. Inside it, so do those of a limited token.
+ * - `connected`: reads and writes both go through a server. A server's store for a limited token also has this mode.
  *
  * A store in any of these modes may be a cluster node, which `StoreInfo.isNode` tells.
  */

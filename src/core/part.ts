@@ -1,5 +1,5 @@
-// How the other parts of the package attach to the core. Each has a file part.ts, and open/parts.ts lists them. A part
-// keeps its state with `perStore()` from context.ts.
+// How the other parts of the package attach to the core. Each that handles calls has a part.ts, and open/parts.ts
+// lists those. A part keeps what it needs in memory with `perStore()` from context.ts.
 
 import type { Call, CallDeclaration, Effect } from './calls/writer.js'
 import type { StoreContext, WriterContext } from './context.js'

@@ -1,10 +1,8 @@
-// Implements `sync()`, the one call that the core handles itself.
+// Implements `sync()`.
 
-import { APPEND_CALL, SYNC } from './calls/declared.js'
+import { SYNC } from './calls/declared.js'
 import type { StoreContext, WriterContext } from './context.js'
 import { perStore } from './context.js'
-import type { Part } from './part.js'
-import { allowLimited, handle } from './part.js'
 
 /** Set on a node. Resolves when all earlier appends have settled, which the engine alone cannot tell there. */
 export const appendsSettled = perStore<() => Promise<void>>()
@@ -27,12 +25,4 @@ export async function syncHere(context: WriterContext): Promise<void> {
   const settled = appendsSettled(context)
   if (settled !== undefined) await settled()
   await context.addon.sync()
-}
-
-export const CORE: Part = {
-  handlers: [handle(SYNC, syncHere)],
-  limitedHandlers: [
-    allowLimited(APPEND_CALL, (token, submission) => token.append(submission)),
-    allowLimited(SYNC),
-  ],
 }

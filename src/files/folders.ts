@@ -1,3 +1,5 @@
+// Makes changes to a directory durable.
+
 import { open } from 'node:fs/promises'
 import { platform } from '../core/loop/platform.js'
 import { syncFile } from './file-sync.js'

@@ -1,4 +1,6 @@
 // Implements `stats()`. The engine has most figures, and stats.ts adds those of the writer, the bucket and the cluster.
+//
+// What must stay true: the figures have the same meaning in every mode.
 
 import { bucketBackup } from '../bucket/store/interface.js'
 import { parseJson } from '../core/loop/platform.js'

@@ -1,4 +1,4 @@
-// Implements `store.backup()`, which copies the files of a store while it is in use.
+// Implements `store.backup()`, which copies the files of a store while it is in use. import.ts has a map of this folder.
 
 import { NOTE_BACKUP, SAVED_INDEX } from '../cluster/interface/calls.js'
 import { SAVE_CONSUMERS } from '../consumers/calls.js'

@@ -70,7 +70,7 @@ export interface PullStatus {
 export interface ReceiveReply extends PullStatus {
   readonly grants: readonly Grant[]
   readonly leaseMs: number
-  /** See `Origin.generation`. */
+  /** How often the consumer was reset with `again`. */
   readonly generation: number
   readonly durability?: DeliveryDurability | undefined
   /** In a cluster, the id of the lease under which the granting node runs the consumer. */

@@ -69,6 +69,7 @@ export class AppendQueue {
   durability: BucketWait | undefined
   /** Set on a node whose journal can commit an entry together with a program's rows. */
   transactions: AppendTransactions | undefined
+  /** Records the events that conditions depend on, so that retention rules keep them. */
   needs: ConditionNeeds | undefined
   onRecordedAhead: ((seconds: number) => void) | undefined
   /** Appends need its conversions, for their conditions and retries. */
@@ -190,8 +191,7 @@ export class AppendQueue {
   /** Call this before the first append, and again if the hook gets its keys. */
   useHook(hook: PayloadHook): void {
     this.hook = hook
-    this.#submission.packer.release()
-    this.#submission = this.#newSubmission()
+    this.#submission = new Submission(this.maxPayloadBytes, this, this.#submission.packer)
   }
 
   /** Whether pending appends may still need the session, to read the store, or to record its vault or copied envelopes. */
@@ -485,7 +485,7 @@ export class AppendQueue {
   /** Validates events without appending them. Returns the subjects for which they would be encrypted. */
   async validate(events: unknown): Promise<string[]> {
     const subjects: string[] = []
-    const submission = new Submission(this.maxPayloadBytes, this, subjects)
+    const submission = new Submission(this.maxPayloadBytes, this, undefined, subjects)
     submission.append({ entities: '' }, 0, events, undefined)
     return subjects
   }

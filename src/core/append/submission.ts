@@ -49,7 +49,7 @@ export interface SubmittingStore extends ConvertingStore {
 }
 
 export class Submission {
-  readonly packer = new Packer()
+  readonly packer: Packer
   readonly #encoder: EventEncoder | undefined
   readonly #eventPacker: EventPacker
   readonly #onCondition: ConditionHook
@@ -71,9 +71,15 @@ export class Submission {
   #hasPaused = false
 
   /** With `subjects`, the submission is never sent, and lists there whose keys its events would need. */
-  constructor(maxPayloadBytes: number, store: SubmittingStore = {}, subjects?: string[]) {
+  constructor(
+    maxPayloadBytes: number,
+    store: SubmittingStore = {},
+    packer = new Packer(),
+    subjects?: string[],
+  ) {
+    this.packer = packer
     const { schemas, hook } = store
-    const encoder = hook?.encoderFor(this.packer, subjects)
+    const encoder = hook?.encoderFor(packer, subjects)
     const sought = new ConditionValues(hook)
     this.#encoder = encoder
     this.#sought = sought

@@ -2,7 +2,7 @@
 
 import type { CallDeclaration, NewValue } from './writer.js'
 
-/** Takes a packed submission, and returns the packed outcomes. */
+/** Takes a packed submission, and returns the packed outcomes. remote/part.ts handles it. */
 export const APPEND_CALL: CallDeclaration<Uint8Array, Uint8Array> = {
   name: 'append',
   action: 'append()',
@@ -17,7 +17,7 @@ export const SYNC: CallDeclaration<undefined, void> = {
   right: 'append',
 }
 
-/** Sets values of `meta` and snapshots atomically. */
+/** Sets values of `meta` and snapshots atomically. folds/part.ts handles it, because it compares snapshots. */
 export const SET_VALUES: CallDeclaration<readonly NewValue[], void> = {
   name: 'setValues',
   action: 'meta.set() or snapshots.save()',

@@ -1,4 +1,6 @@
-// The writer's side of projections into other databases. projection.ts explains this folder.
+// Keeps the tables of another database up to date with the log. projection.ts has a map of this folder.
+//
+// What must stay true: a batch of events is committed together with its checkpoint, so each is applied exactly once.
 
 import type { Part } from '../../core/part.js'
 import { handle } from '../../core/part.js'
