@@ -239,3 +239,19 @@ test('a reset does not reserve a consumer for an owner whose grace period has pa
   await store.close()
   expect((await welcomeUsers(await openStore(folder))).active).toBe(true)
 })
+
+test("the grace period of an earlier writer's owner begins when the store opens", {
+  tags: 'slow',
+}, async () => {
+  const [folder, relay] = [temporaryFolder(), await Relay.to(undefined)]
+  onTestFinished(() => relay.close())
+  const store = await serve(await openStore(folder), relay)
+  const client = await Store.connect(relay.url, { token: TOKENS.admin })
+  await welcomeUsers(client)
+  relay.target = undefined
+  relay.reset()
+  await store.close()
+  const reopened = await openStore(folder)
+  await Promise.all([sleep(3100), client.close().catch(() => {})])
+  expect((await welcomeUsers(reopened)).active).toBe(true)
+})

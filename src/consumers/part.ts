@@ -11,6 +11,7 @@ import * as calls from './calls.js'
 import { consumerInfos } from './info.js'
 import * as managing from './managing.js'
 import { acknowledgeMissed } from './missed.js'
+import { consumerOwners } from './ownership/owners.js'
 import { CREATE_CONSUMER, RECEIVE, SETTLE } from './pull/calls.js'
 import { pullConsumers } from './pull/pull-consumers.js'
 import { revealErrors, takeOffer } from './revealing.js'
@@ -46,4 +47,6 @@ export const CONSUMERS: Part = {
     ),
     handle(SETTLE, (context, request, call) => pullConsumers(context).settle(request, call.signal)),
   ],
+  // The grace period of earlier owners counts from the opening.
+  attachWriter: (context) => void consumerOwners(context),
 }

@@ -17,6 +17,8 @@ export interface StoreAccess {
   readonly mode: StoreMode
   /** The permission of the current token, which a reconnection may change. Without a token, it is 'admin'. */
   readonly permission: Permission
+  /** Whether the token allowed only reading when the store was opened. */
+  readonly hasReadToken?: boolean
   /** Whether the token is limited to some events. */
   readonly isLimited: boolean
   /** False if the store is read-only, or its token is limited or allows only reading. */

@@ -99,7 +99,7 @@ export function openEncrypting<O extends EncryptingOptions>(
     })
     store.shutdown.onClosed = channel?.close
     try {
-      checkVault(survivalOf(store), !store.info.readOnly && store.access.permission !== 'read')
+      checkVault(survivalOf(store), !store.info.readOnly && !store.access.hasReadToken)
       const attaching = attachVault(
         store,
         vault,
@@ -207,7 +207,7 @@ async function attachVault(
   const declarations = knownDeclarations(queue)
   const verified = verifiedFacts(declared, programSchemas(queue), declarations.history)
   bucketDurability(store).vault = bucketDurability(vault.store)
-  if (bucketDurability(store).level === 'default' && store.access.permission !== 'read')
+  if (bucketDurability(store).level === 'default' && !store.access.hasReadToken)
     bucketDurability(store).refuseIfUnavailable()
   const gate = new VaultGate(store, vault)
   const keys = new KeyCache(gate, await inVault(readHead(vault.store.session)))

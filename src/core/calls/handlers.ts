@@ -9,6 +9,6 @@ export const CORE: Part = {
   handlers: [handle(SYNC, syncHere)],
   limitedHandlers: [
     allowLimited(APPEND_CALL, (token, submission) => token.append(submission)),
-    allowLimited(SYNC),
+    allowLimited(SYNC, ({ whole }, _, call) => whole.writer.call(SYNC, undefined, call)),
   ],
 }

@@ -44,7 +44,7 @@ export function takeTurn(command: TurnTaker): Turn | Promise<Turn> {
 
 /** Whether the first attempt already needs the shared lock. Taking it also rejects a read-only token, before `decide` runs. */
 export const needsSharedLock = ({ context, options }: TurnTaker): boolean =>
-  options.attempts < MIN_OPTIMISTIC_ATTEMPTS || context.access.permission === 'read'
+  options.attempts < MIN_OPTIMISTIC_ATTEMPTS || context.access.hasReadToken === true
 
 /** Waits for everything that has to precede a command's first load. */
 export async function prepareToLead(command: TurnTaker): Promise<void> {

@@ -39,7 +39,7 @@ export async function recordOwnDeclaration(
   const { own, ownClear } = declarations
   recordContestedFields(store)
   recordEncryptOption(store)
-  if (store.info.readOnly || store.access.permission === 'read') return
+  if (store.info.readOnly || store.access.hasReadToken) return
   const lacksStored = (): boolean => {
     const { stored, isLost } = declarations.history
     return stored === undefined && (isLost ? isGiven : own.size > 0)

@@ -67,7 +67,7 @@ export async function projectInto(
   if (shutdown.isClosing) throw closed()
   // Check permissions now. The lease would be refused too, but only after `reset` had emptied the tables.
   if (context.access.isLimited) throw forbiddenIfLimited(CALL, 'append')
-  if (context.access.permission === 'read') throw forbidden(CALL, 'append', 'read')
+  if (context.access.hasReadToken) throw forbidden(CALL, 'append', 'read')
   if (info.readOnly) {
     const message = `${CALL} needs a lease from the store's writer, but the store is read-only: open it with shared: true instead.`
     throw coded('ERR_READ_ONLY', message, {})
