@@ -106,7 +106,7 @@ function namesBelow(folder: string): string[] {
   }
 }
 
-export function filesWith(folder: string, text: string): string[] {
+export function filesWith(folder: string, text: string | Buffer): string[] {
   return namesBelow(folder).filter((name) => {
     const path = join(folder, name)
     try {

@@ -16,11 +16,13 @@ import { checkSubject } from '../codec/envelope.js'
 import { ERASURE_TAG } from '../codec/index-tags.js'
 import { dataKeys } from '../hook.js'
 import { CHECK_ERASURE, MAX_CHECKED } from '../vault/calls.js'
+import { VAULT_CALLS } from '../vault/gate.js'
 import { KeyCache } from '../vault/key-cache.js'
 import { inVault } from '../vault/vault.js'
 import { proveErasure } from './erasure-proof.js'
 import { recordOutcome } from './incomplete-erasures.js'
 import { removeErasedSnapshots, statesLostWith } from './lost-states.js'
+import { eraseInRound } from './rounds.js'
 
 const ERASE = 'erase()'
 const REWRAP = 'rewrap()'
@@ -45,8 +47,7 @@ export async function erase(
   const allowsUnknown = boolean(allowUnknown, 'options.allowUnknown')
   const cache = keysOf(store, ERASE)
   const events = (append === undefined ? [] : [append].flat().map(withErasureTag)) as NewEvent[]
-  // An erasure may take long, so later calls do not wait for it. `close()` does.
-  return await store.order.runBeside('\0vault', async () => {
+  return await eraseInRound(store, async () => {
     if (append !== undefined) await checkRecord(store, events, subjects)
     if (subjects.length === 0) return { keys: 0, complete: true }
     if (store.access.isLimited) await checkLimits(store, cache.gate.store.info.id, subjects, events)
@@ -60,31 +61,34 @@ export async function erase(
     const recording = cache.gate.relyOn(position).then(() => record(store, events, subjects))
     // The keys must be destroyed even if the store fails. Its error is reported afterwards.
     await recording.catch(() => {})
-    const keys = await inVault(vault.destroyKeys(subjects, position), ERASE)
-    const [receipt, lostStates] = await Promise.all([
-      recording,
-      statesLostWith(store, subjects),
-    ]).catch(throwAfterErasure)
-    // These snapshots are unreadable, and only delay retention rules. A failure is ignored, because a later load
-    // replaces any snapshot that stays.
-    await removeErasedSnapshots(store, subjects).catch(() => {})
-    const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
-    const erasure = { subjects: listed, unknown, position, markKnown, receipt }
-    const proof = await proveErasure(store, cache.gate, erasure)
-    // The caller must get the result even if it cannot be recorded.
-    await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})
-    return {
-      keys,
-      ...proof,
-      ...(receipt && { receipt }),
-      ...(lostStates.length > 0 && { lostStates }),
+    const keys = await inVault(vault.deleteKeys(subjects, position), ERASE)
+    const finish = async (): Promise<Erased> => {
+      const [receipt, lostStates] = await Promise.all([
+        recording,
+        statesLostWith(store, subjects),
+      ]).catch(throwAfterErasure)
+      // These snapshots are unreadable, and only delay retention rules. A failure is ignored, because a later load
+      // replaces any snapshot that stays.
+      await removeErasedSnapshots(store, subjects).catch(() => {})
+      const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
+      const erasure = { subjects: listed, unknown, position, markKnown, receipt }
+      const proof = await proveErasure(store, cache.gate, erasure)
+      // The caller must get the result even if it cannot be recorded.
+      await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})
+      return {
+        keys,
+        ...proof,
+        ...(receipt && { receipt }),
+        ...(lostStates.length > 0 && { lostStates }),
+      }
     }
+    return { purge: () => inVault(vault.purge(), ERASE), finish }
   })
 }
 
 export async function rewrap(store: StoreContext): Promise<void> {
   const { gate } = keysOf(store, REWRAP)
-  await store.order.runBeside('\0vault', async () =>
+  await store.order.runBeside(VAULT_CALLS, async () =>
     inVault((await gate.forDestroying(REWRAP)).rewrap(), REWRAP),
   )
 }

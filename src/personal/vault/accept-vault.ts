@@ -9,6 +9,7 @@ import { boolean, readFields } from '../../core/validate/options.js'
 import type { AcceptedVault } from '../../types/index.js'
 import { isSameBinding } from './binding-record.js'
 import { ACCEPT_VAULT, READ_BINDING } from './calls.js'
+import { VAULT_CALLS } from './gate.js'
 import { inVault, refuseOwnVault, type Vault } from './vault.js'
 
 export async function acceptVault(
@@ -24,7 +25,7 @@ export async function acceptVault(
     const message = 'The store is read-only, and acceptVault() changes it: open it for writing.'
     throw fromData({ code: 'ERR_READ_ONLY', message })
   }
-  return await store.order.runBeside('\0vault', async () => {
+  return await store.order.runBeside(VAULT_CALLS, async () => {
     await store.session.catchUp?.()
     const [withoutKey, withOtherKey] = [new Set<string>(), new Set<string>()]
     const all = new LogQuery(store.session, EVERYTHING, { decrypt: false })

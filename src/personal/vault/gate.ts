@@ -116,7 +116,10 @@ export class VaultGate {
   async forDestroying(
     call: string,
   ): Promise<
-    Pick<Vault, 'store' | 'markErased' | 'markKnown' | 'firstMarks' | 'destroyKeys' | 'rewrap'>
+    Pick<
+      Vault,
+      'store' | 'markErased' | 'markKnown' | 'firstMarks' | 'deleteKeys' | 'purge' | 'rewrap'
+    >
   > {
     const mayFinish = async () => demand(this.store.access.permission, 'admin', call)
     await inVault(mayFinish())
@@ -142,3 +145,6 @@ export class VaultGate {
     return refuseRestoredStore
   }
 }
+
+/** The subject under which the calls that change a store's vault wait for each other. */
+export const VAULT_CALLS = '\0vault'

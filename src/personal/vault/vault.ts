@@ -235,10 +235,10 @@ export class Vault {
   }
 
   /**
-   * Deletes and purges the keys of subjects that are marked as erased, and the error keys from before the newest mark,
+   * Deletes the keys of subjects that are marked as erased, and the error keys from before the newest mark,
    * which is at `position`. Returns how many of the subjects had a key.
    */
-  async destroyKeys(subjects: readonly string[], position: number): Promise<number> {
+  async deleteKeys(subjects: readonly string[], position: number): Promise<number> {
     let keys = 0
     for (const part of inParts(subjects))
       keys += (await deleteEvents(this.store, { entity: part, fact: KEY }, undefined)).entities
@@ -252,8 +252,12 @@ export class Vault {
       .filter((entity) => Number(entity.slice(ERROR_KEYS.length)) < position)
     for (const part of inParts(ended))
       await deleteEvents(this.store, { entity: part, fact: KEY }, undefined)
-    await compactStore(this.store, { purgeBucket: true })
     return keys
+  }
+
+  /** Removes the deleted keys from the vault's files and from its bucket. */
+  async purge(): Promise<void> {
+    await compactStore(this.store, { purgeBucket: true })
   }
 
   /** Appends every key again under the first master key, and only then deletes and purges the older events. */
@@ -267,7 +271,7 @@ export class Vault {
       await allOf(subjects.map((subject) => this.#rewrapKey(subject, head)))
     }
     await deleteEvents(this.store, { fact: KEY }, { upTo: head })
-    await compactStore(this.store, { purgeBucket: true })
+    await this.purge()
   }
 
   /** Records the rotation. From that event on, no process wraps a data key with any key of this ring but the first. */
