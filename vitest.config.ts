@@ -49,7 +49,7 @@ const WRITING_TESTS = filesOf({
     undecryptable`,
   problems: 'lasting-problems problems',
   schemas: 'missing-fields',
-  sql: 'projections replays',
+  sql: 'batches projections replays',
   transfer: 'import-old-shapes',
 })
 const OVER_RPC = {

@@ -67,6 +67,16 @@ describe.each([
     await eventually(async () => expect((await store.consumers.list().first())?.missed).toBe(1))
   })
 
+  test('is the only event that a batch of a SQL projection leaves out', async () => {
+    const [store, database] = [await filled(), memoryDatabase()]
+    const applyBatch = (sql: typeof database, events: readonly RecordedEvent[]) =>
+      events.map((event) => [sql.exec(countSql(event.entity)), event.payload])
+    const options = { apply: undefined, applyBatch }
+    await warnsOnce(async () => (await counting(store, database, options)).upTo())
+    expect(countsIn(database)).toEqual({ a: 1, b: 1 })
+    await eventually(async () => expect((await store.consumers.list().first())?.missed).toBe(1))
+  })
+
   test('repeats a SQL transaction once, however many there are', async () => {
     const [store, database] = [await filled(), memoryDatabase()]
     const bad = (await store.event(1)) as RecordedEvent

@@ -11,14 +11,19 @@ export async function startTable(store, file, random) {
   rmSync(`${file}.lock`, { recursive: true, force: true })
   const database = new sqlite.Database(file)
   database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL')
+  function applyBatch(sql, events) {
+    const positions = JSON.stringify(events.map(({ position }) => position))
+    sql.run('INSERT INTO applied SELECT value FROM json_each(?)', positions)
+    if (random(200) < Math.min(events.length, 20)) throw new Error('fails after its statement')
+  }
+  // The next process may continue the same file with the other form.
+  const applying =
+    random(2) === 0 ? { applyBatch } : { apply: (sql, event) => applyBatch(sql, [event]) }
   const projection = await projectInto(store, database, {
     name: 'table',
     match: MATCH,
     reset: (sql) => sql.exec('CREATE TABLE applied (position int)'),
-    apply(sql, { position }) {
-      sql.run('INSERT INTO applied VALUES (?)', position)
-      if (random(200) === 0) throw new Error('fails after its statement')
-    },
+    ...applying,
     remove: () => assert.fail('none of its events has changed'),
     onRetry() {},
   }).catch((error) => {

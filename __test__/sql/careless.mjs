@@ -167,6 +167,8 @@ const FORMS = {
     await nest(sql, (inner) => insert(inner, n))
     if (isFirst) fail()
   },
+  /** This is called for each event of a batch, so the statements of the others are under way when it fails. */
+  batch: (sql, n, isFirst) => [insert(sql, n), isFirst && fail()],
   ...(adapterSource && {
     unsent: (sql, n, isFirst) => (!isFirst || prepare(sql, n)) && insert(sql, n),
   }),
@@ -204,6 +206,8 @@ const store = await Store.memory()
 const receipt = await store.append([0, 1, 2].map(() => ({ entity: 'e', fact: 'f' })))
 for (const [revision, [name, form]] of Object.entries(FORMS).entries()) {
   outcome = { failures: 0, stops: 0 }
+  const apply = (sql, { position }) => form(sql, position, position === 1 && outcome.failures === 0)
+  const applyBatch = (sql, events) => events.map((event) => apply(sql, event))
   const projection = await projectInto(store, database, {
     name: 'lines',
     revision,
@@ -211,10 +215,10 @@ for (const [revision, [name, form]] of Object.entries(FORMS).entries()) {
       after(run(sql, 'DROP TABLE IF EXISTS lines'), () =>
         run(sql, 'CREATE TABLE lines (n int NOT NULL)'),
       ),
-    apply: (sql, { position }) => form(sql, position, position === 1 && outcome.failures === 0),
+    ...(name === 'batch' ? { applyBatch } : { apply }),
     remove: 'never',
-    onRetry({ error }) {
-      if (++outcome.failures > 1) throw error
+    onRetry({ error, event }) {
+      if (++outcome.failures > 1 || (name === 'batch' && event?.position !== 1)) throw error
     },
   })
   await projection.upTo(receipt)

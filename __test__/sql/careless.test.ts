@@ -35,6 +35,7 @@ async function expectOnce(setup: Record<string, unknown>): Promise<void> {
     'DELETE FROM tetralog_projections': retried,
     'DROP TABLE tetralog_projections': retried,
     nested: retried,
+    batch: retried,
     unsent: 'adapterSource' in setup ? retried : undefined,
     ...(setup.builder === 'kysely' && {
       'unsent table': retried,

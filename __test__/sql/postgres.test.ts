@@ -2,7 +2,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { RecordedEvent } from '../../index.js'
-import type { SqlFailure } from '../../src/sql/index.js'
+import type { SqlFailure, SqlProjection } from '../../src/sql/index.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { deafWay, gate, nodeOf } from '../cluster/nodes.js'
 import { run } from '../helpers/child.js'
@@ -133,6 +133,75 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     expect(await counts()).toEqual({ a: 1, b: 1 })
   })
 
+  test("a transaction takes two round trips besides the program's", async () => {
+    const store = await memoryStore()
+    const pool = poolOf()
+    const sent: string[] = []
+    pool.on('connect', (client) => {
+      const query = client.query.bind(client) as (text: string) => Promise<unknown>
+      Object.assign(client, { query: (text: string) => sent.push(text) && query(text) })
+    })
+    const projection = await counting(store, pool)
+    await projection.upTo(await store.append(eventsOf('a', 1)))
+    const own = sent.indexOf(countSql('a'))
+    expect(sent.slice(own - 1, own + 2)).toEqual([
+      expect.stringMatching(/^BEGIN;.* UPDATE /),
+      countSql('a'),
+      expect.stringMatching(/UPDATE .*; COMMIT$/),
+    ])
+    expect(await counts()).toEqual({ a: 1 })
+  })
+
+  test('a transaction that has lost its checkpoint is not committed', async () => {
+    const store = await memoryStore()
+    await store.append(eventsOf('a', 1))
+    const failures: SqlFailure[] = []
+    const projection = await counting(store, poolOf(), {
+      before: (_: RecordedEvent, sql: pg.PoolClient) =>
+        failures.length === 0 && sql.query('DELETE FROM tetralog_projections'),
+      onRetry: (one: SqlFailure) => failures.push(one),
+    })
+    await projection.upTo()
+    expect([await counts(), failures]).toMatchObject([
+      { a: 1 },
+      [{ error: { message: expect.stringContaining('removed the checkpoint') } }],
+    ])
+  })
+
+  test("the manual's batch takes one statement, and its failure names the event", async () => {
+    const source = /^const sales = await projectInto\(store, pool.*?^\}\)/ms.exec(
+      blocks('guides/sql.md', 'js'),
+    )?.[0]
+    const start = new Function(
+      ...['store', 'pool', 'projectInto'],
+      `return (async () => { ${source}; return sales })()`,
+    )
+    const store = await memoryStore()
+    const sold = (entity: string, copies: unknown) => ({
+      entity,
+      fact: 'sold',
+      payload: { copies },
+    })
+    await store.append([sold('a', 1), sold('b', 2), sold('a', 3), sold('bad', 'many')])
+    const failures: SqlFailure[] = []
+    const onRetry = (one: SqlFailure) => failures.push(one)
+    const sales: SqlProjection = await start(
+      store,
+      poolOf(),
+      (_: unknown, pool: pg.Pool, options: object) =>
+        counting(store, pool, { ...options, apply: undefined, onRetry }),
+    )
+    await eventually(() =>
+      expect(failures[0]).toMatchObject({ event: { position: 3 }, error: { code: '22P02' } }),
+    )
+    await store.delete('bad')
+    await sales.upTo()
+    expect(await postgres.query('SELECT *, cmin::text FROM sales ORDER BY book')).toEqual([
+      { book: 'a', copies: 4, cmin: '1' },
+      { book: 'b', copies: 2, cmin: '1' },
+    ])
+  })
+
   test('a commit whose answer is lost is not repeated', async () => {
     const store = await memoryStore()
     const pool = poolOf()
@@ -143,7 +212,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
       const lose = () => Promise.reject(Object.assign(new Error('lost'), { code: 'ECONNRESET' }))
       Object.assign(client, {
         query: (text: string) =>
-          text === 'COMMIT' && lost++ < 2 ? query(text).then(lose) : query(text),
+          text.endsWith('COMMIT') && lost++ < 2 ? query(text).then(lose) : query(text),
       })
     })
     for (const _ of [1, 2, 3])

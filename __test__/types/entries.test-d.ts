@@ -39,6 +39,19 @@ export async function sql(
     match: untyped.query<OrderEvent>().fact('placed'),
     apply: (_, event) => event.payload.total,
   })
+  await projectInto(store, pool, {
+    ...common,
+    match: { fact: 'placed' },
+    applyBatch(sql, events) {
+      expectTypeOf(sql).toEqualTypeOf<pg.PoolClient>()
+      expectTypeOf(events.map(({ payload }) => payload)).toEqualTypeOf<{ total: number }[]>()
+    },
+    onRetry: ({ event }) => expectTypeOf(event?.fact).toEqualTypeOf<'placed' | undefined>(),
+  })
+  // @ts-expect-error: only one of them would be called.
+  await projectInto(store, pool, { ...common, apply() {}, applyBatch() {} })
+  // @ts-expect-error: nothing applies the events.
+  await projectInto(store, pool, common)
   // @ts-expect-error: the store has no such fact.
   await projectInto(store, pool, { ...common, match: { fact: 'payed' }, apply() {} })
   // @ts-expect-error: the tables could not follow a deletion.

@@ -44,13 +44,25 @@ interface Values extends Partial<Omit<TargetState, 'marks'>> {
 const LIMIT_LOCK_WAITS =
   "SELECT set_config('lock_timeout', '1500ms', true) WHERE current_setting('lock_timeout')::interval NOT BETWEEN '1ms' AND '1500ms'"
 
+const NO_ROW = 'the checkpoint is missing'
+/** Plain SQL cannot raise an error, so this fails in a cast, whose error quotes the text. */
+const FAIL_WITHOUT_ROW = `(CASE count(*) WHEN 1 THEN '1' ELSE '${NO_ROW}' END)::integer`
+
+/** The connection goes back to its pool, where another search path would lead later statements to other tables. */
+function restorePath(path: unknown): string {
+  const text = `E'${String(path).replace(/['\\]/g, '$&$&')}'`
+  return `CASE WHEN current_setting('search_path') <> ${text} THEN set_config('search_path', ${text}, false) END`
+}
+
 const ID_LENGTH = 12
 
 const randomId = (): string => randomUUID().slice(-ID_LENGTH)
 
 const isMissingTable = (error: unknown): boolean =>
   [error, Object(error).cause].some(
-    (one) => Object(one).code === '42P01' || messageOf(one).startsWith('no such table'),
+    (one) =>
+      (Object(one).code === '42P01' || messageOf(one).startsWith('no such table')) &&
+      messageOf(one).includes(TABLE),
   )
 
 /**
@@ -181,12 +193,7 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     if (isReset && this.#location.isPostgres) yield this.#driver.query(sql, LIMIT_LOCK_WAITS)
     const isIntact = () => this.#isIntact(sql, attempt)
     yield* this.#program.run(sql, { isReset, isIntact }, work)
-    const after = yield* this.#save(sql, next, attempt)
-    if (after.path !== before.path) {
-      // The connection goes back to its pool, where that path would lead later statements to other tables.
-      const path = String(before.path).replace(/['\\]/g, '$&$&')
-      yield this.#driver.query(sql, `SELECT set_config('search_path', E'${path}', false)`)
-    }
+    yield* this.#save(sql, next, attempt, before.path)
     return true
   }
 
@@ -199,13 +206,28 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
     return rows[0]?.attempt === attempt
   }
 
-  /** If `apply` caught a statement's error, PostgreSQL rejects this. A COMMIT would roll back but report success. */
-  *#save(sql: Sql, next: TargetState, attempt: string): Steps<Row> {
+  /**
+   * Stores the checkpoint, and restores the search path that the transaction began with. If `apply` caught a statement's
+   * error, PostgreSQL rejects this. A COMMIT alone would roll back but report success.
+   */
+  *#save(sql: Sql, next: TargetState, attempt: string, path: unknown): Steps {
+    const driver = this.#driver
+    const [values, conditions] = [columnsOf(next), equations({ attempt })]
     try {
-      const row = yield* this.#update(sql, columnsOf(next), equations({ attempt }))
-      if (row?.attempt === attempt && row.checkpoint === next.checkpoint) return row
+      if (driver.commitWith) {
+        const update = this.#updateText(values, conditions)
+        const columns = [FAIL_WITHOUT_ROW, ...(path === undefined ? [] : [restorePath(path)])]
+        const text = `WITH saved AS (${update} RETURNING 1) SELECT ${columns.join(', ')} FROM saved`
+        yield driver.commitWith(sql, text)
+        return
+      }
+      const row = yield* this.#update(sql, values, conditions)
+      if (row?.attempt === attempt && row.checkpoint === next.checkpoint) {
+        if (row.path !== path) yield driver.query(sql, `SELECT ${restorePath(path)}`)
+        return
+      }
     } catch (error) {
-      if (!isMissingTable(error)) throw error
+      if (!isMissingTable(error) && !messageOf(error).includes(NO_ROW)) throw error
     }
     throw misuse(
       `removed the checkpoint in ${TABLE}: leave that table and its schema alone. If it ended the transaction instead, raise the revision to rebuild the tables`,
@@ -216,13 +238,21 @@ export class CheckpointTable<Sql> implements ProjectionTarget<Sql> {
   *#update(sql: Sql, values: Values, conditions: readonly string[]): Steps<Row | undefined> {
     const driver = this.#driver
     const { table, hasSessionPath } = this.#location
-    const own = `name = ${this.#name}`
-    const update = `UPDATE ${table} SET ${equations(values).join(', ')} WHERE ${[own, ...conditions].join(' AND ')}`
+    const update = this.#updateText(values, conditions)
     const columns = `attempt, checkpoint${hasSessionPath ? ", current_setting('search_path') AS path" : ''}`
     if (driver.kind === 'postgres')
       return (yield* rowsOf(driver, sql, `${update} RETURNING ${columns}`))[0]
     yield driver.query(sql, update)
-    return (yield* rowsOf(driver, sql, `SELECT ${columns} FROM ${table} WHERE ${own}`))[0]
+    return (yield* rowsOf(
+      driver,
+      sql,
+      `SELECT ${columns} FROM ${table} WHERE name = ${this.#name}`,
+    ))[0]
+  }
+
+  #updateText(values: Values, conditions: readonly string[]): string {
+    const where = [`name = ${this.#name}`, ...conditions].join(' AND ')
+    return `UPDATE ${this.#location.table} SET ${equations(values).join(', ')} WHERE ${where}`
   }
 
   #insert(name: string): string {

@@ -6,6 +6,7 @@ import { invalidArgument } from '../core/errors/errors.js'
 import { Mutex } from '../core/loop/mutex.js'
 import { adapterDriver, type SqlAdapter } from './adapter.js'
 import { isOutage } from './outages.js'
+import { PreparedStatements, type SqliteDatabase } from './prepared.js'
 import type { Steps } from './statements/target.js'
 import type { SqlDriver } from './steps.js'
 import { drive, type Row } from './steps.js'
@@ -23,21 +24,6 @@ export interface PostgresPool extends Pick<PostgresClient, 'on'> {
   readonly totalCount: number
   readonly ending?: boolean
   connect(): Promise<PostgresClient>
-}
-
-/**
- * The parts of a synchronous SQLite database that a projection uses. better-sqlite3, `node:sqlite` and
- * node-sqlite3-wasm all have them.
- */
-export interface SqliteDatabase {
-  readonly inTransaction?: boolean
-  readonly isTransaction?: boolean
-  exec(text: string): unknown
-  prepare(text: string): {
-    all(): unknown[]
-    setReturnArrays?(isOn: false): unknown
-    finalize?(): unknown
-  }
 }
 
 /**
@@ -78,6 +64,14 @@ function postgresDriver(pool: PostgresPool): SqlDriver<PostgresClient> {
   if (!hasListener.has(pool)) pool.on('error', ignore)
   hasListener.add(pool)
   let inUse: PostgresClient | undefined
+  /** A transaction begins with its first statement and may end with its last, which saves two round trips. */
+  let transaction: 'wanted' | 'open' | undefined
+  async function query(client: PostgresClient, text: string) {
+    if (transaction !== 'wanted') return (await client.query(text)).rows
+    transaction = 'open'
+    // pg returns a result for each statement.
+    return [await client.query(`${BEGIN}; ${text}`)].flat().at(-1)?.rows
+  }
   const release = (destroy: boolean): void => {
     if (!destroy) inUse?.off('error', ignore)
     inUse?.release(destroy)
@@ -85,16 +79,20 @@ function postgresDriver(pool: PostgresPool): SqlDriver<PostgresClient> {
   }
   return {
     kind: 'postgres',
-    query: async (client, text) => (await client.query(text)).rows,
+    query,
+    async commitWith(client, text) {
+      await query(client, `${text}; COMMIT`)
+      transaction = undefined
+    },
     async run(access, steps) {
       const client = await pool.connect()
       client.on('error', ignore)
       inUse = client
       let isUsable = true
       try {
-        if (access === 'write') await client.query(BEGIN)
+        transaction = access === 'write' ? 'wanted' : undefined
         const result = await drive(steps(client))
-        if (access === 'write') await client.query('COMMIT')
+        if (transaction !== undefined) await client.query('COMMIT')
         return result
       } catch (error) {
         // A failed transaction retires its `sql`, so the session state that the program knows by that object goes too.
@@ -116,20 +114,8 @@ const turns = new WeakMap<SqliteDatabase, Mutex>()
 function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
   const mutex = turns.getOrInsertComputed(database, () => new Mutex())
   const hasTransaction = (): boolean | undefined => database.inTransaction ?? database.isTransaction
-  const prepare = (text: string) => {
-    const statement = database.prepare(text)
-    statement.setReturnArrays?.(false)
-    return statement
-  }
-  function all(text: string): Row[] {
-    const statement = prepare(text)
-    try {
-      return statement.all() as Row[]
-    } finally {
-      statement.finalize?.()
-    }
-  }
-  let counter: ReturnType<typeof prepare> | undefined
+  const statements = new PreparedStatements(database)
+  const all = (text: string): Row[] => statements.all(text)
   function* inTransaction<T>(steps: Steps<T>): Steps<T> {
     if (hasTransaction() === true)
       throw new Error('The connection is busy with a transaction of the program.')
@@ -146,33 +132,35 @@ function sqliteDriver(database: SqliteDatabase): SqlDriver<SqliteDatabase> {
       } catch {
         // SQLite has already rolled back after some errors.
       }
-      counter?.finalize?.()
-      counter = undefined
+    }
+  }
+  function* run<T>(access: 'read' | 'write', steps: Steps<T>): Steps<T> {
+    try {
+      return yield* access === 'write' ? inTransaction(steps) : steps
+    } finally {
+      statements.rest()
     }
   }
   return {
     kind: 'sqlite',
     query: (_, text) => (text.startsWith('SELECT') ? all(text) : database.exec(text)),
     hasEnded: () => hasTransaction() === false,
-    changes() {
-      counter ??= prepare('SELECT total_changes() AS count')
-      return Number((counter.all()[0] as Row).count)
-    },
+    call: (method, args) => statements.call(method, args),
+    changes: () => Number(all('SELECT total_changes() AS count')[0]?.count),
     checkJournal() {
       const mode = all('PRAGMA journal_mode')[0]?.journal_mode
       if (mode === 'off')
         throw invalidArgument('database', 'cannot roll back with journal_mode = OFF: use WAL')
       if (mode === 'wal' || !all('PRAGMA database_list')[0]?.file) return
-      // Only node-sqlite3-wasm has `all()`. It ignores the rollback journal that a kill leaves.
-      const isWasm = 'all' in database
+      // node-sqlite3-wasm ignores the rollback journal that a kill leaves.
+      const { isWasm } = statements
       if (isWasm || mode === 'memory')
         throw invalidArgument(
           'database',
           `is a SQLite file in which a kill can leave half a transaction: first call exec('${isWasm ? 'PRAGMA locking_mode = EXCLUSIVE; ' : ''}PRAGMA journal_mode = WAL')`,
         )
     },
-    run: (access, steps) =>
-      mutex.run(() => drive(access === 'write' ? inTransaction(steps(database)) : steps(database))),
+    run: (access, steps) => mutex.run(() => drive(run(access, steps(database)))),
     isClosed: () => ['open', 'isOpen'].some((name) => Reflect.get(database, name) === false),
     // Do not roll back here. An async `apply` may still be running, and its next statement would be committed
     // immediately.

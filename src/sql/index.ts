@@ -12,16 +12,23 @@ import type {
   OneOrMore,
   Query,
   RecordedEvent,
+  SqlBatchProjectionOptions,
   SqlProjection,
   SqlProjectionOptions,
   StoreEvents,
 } from '../types/index.js'
 import type { SqlAdapter } from './adapter.js'
 import { CheckpointTable } from './checkpoint-table.js'
-import { driverFor, type PostgresPool, type SqliteDatabase } from './drivers.js'
+import { driverFor, type PostgresPool } from './drivers.js'
+import type { SqliteDatabase } from './prepared.js'
 import { type OpenTarget, PROJECT_INTO } from './statements/target.js'
 
-export type { SqlFailure, SqlProjection, SqlProjectionOptions } from '../types/index.js'
+export type {
+  SqlBatchProjectionOptions,
+  SqlFailure,
+  SqlProjection,
+  SqlProjectionOptions,
+} from '../types/index.js'
 export type { SqlAdapter }
 
 /** A database that {@link projectInto} accepts: a `pg.Pool`, a synchronous SQLite database, or a {@link SqlAdapter}. */
@@ -57,6 +64,7 @@ type EventsIn<Events extends EventType, Match> =
  * @param database A `pg.Pool`; a database from better-sqlite3, `node:sqlite` or node-sqlite3-wasm; or a
  *   {@link SqlAdapter}.
  * @param options The projection's name, its functions `reset`, `apply` and `remove`, and the other {@link SqlProjectionOptions}.
+ *   `applyBatch` can take the place of `apply`, as {@link SqlBatchProjectionOptions} describes.
  *   The name may have up to 200 letters, digits and any of `_ - . : /`.
  * @returns The projection, once `reset` has run for this revision. If the database is down, the call waits for it,
  *   unless you abort `signal`.
@@ -95,7 +103,10 @@ export async function projectInto<
 >(
   store: Store<Events>,
   database: Database,
-  options: SqlProjectionOptions<ConnectionOf<Database>, RecordedEvent<EventsIn<Events, Match>>> & {
+  options: (
+    | SqlProjectionOptions<ConnectionOf<Database>, RecordedEvent<EventsIn<Events, Match>>>
+    | SqlBatchProjectionOptions<ConnectionOf<Database>, RecordedEvent<EventsIn<Events, Match>>>
+  ) & {
     /** The events to apply: a filter, a list of filters or a query, as for `subscribe()`. Default: all events. */
     readonly match?: Match | undefined
   },

@@ -164,7 +164,9 @@ export class Interceptor<Sql> implements Gate {
       const result =
         takesTurn && this.#pending.size > 0
           ? this.#inTurn(scope, () => method.apply(self, args))
-          : method.apply(self, args)
+          : self === this.#connection && this.#driver.call
+            ? this.#driver.call(method, args)
+            : method.apply(self, args)
       if (!isPlainPromise(result)) return result
       const running: Promise<unknown> = result.then(
         (value) => {

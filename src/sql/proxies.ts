@@ -1,8 +1,9 @@
 // Wraps a connection, and the statements and query builders that come from it, so that every call passes an interceptor.
 import { isTemporal } from '../core/codec/lost-in-json.js'
 import { isDateValue } from '../core/validate/clock.js'
-import type { PostgresClient, SqliteDatabase } from './drivers.js'
+import type { PostgresClient } from './drivers.js'
 import { misuse } from './misuse.js'
+import type { SqliteDatabase } from './prepared.js'
 import {
   type DriverMethod,
   guardedClient,

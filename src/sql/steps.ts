@@ -1,6 +1,7 @@
 // Transactions are written as generators, which a driver runs.
 import { invalidArgument } from '../core/errors/errors.js'
 import { isThenable } from '../core/loop/thenable.js'
+import type { DriverMethod } from './statements/guarded-client.js'
 import type { Steps } from './statements/target.js'
 
 export type Row = Readonly<Record<string, unknown>>
@@ -9,8 +10,12 @@ export interface SqlDriver<Sql> {
   readonly kind: 'postgres' | 'sqlite' | 'adapter'
   /** Returns the rows of a `SELECT`, or a promise of them. */
   query(sql: Sql, text: string): unknown
-  /** Runs steps on one connection. For 'write', they run in a transaction. */
+  /** Runs steps on one connection. For 'write', they run in a transaction, and must begin with a `query()`. */
   run<T>(access: 'read' | 'write', steps: (sql: Sql) => Steps<T>): Promise<T>
+  /** Sends a transaction's last statement together with its `COMMIT`, which does not run if the statement fails. */
+  commitWith?(sql: Sql, text: string): Promise<void>
+  /** Makes the program's call of one of the connection's own methods. */
+  call?(method: DriverMethod, args: unknown[]): unknown
   /** Whether a transaction has ended although its steps are still running. */
   hasEnded?(sql: Sql): boolean
   /** In a transaction, counts the rows that were changed through a connection which the program may share. */

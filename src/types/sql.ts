@@ -8,8 +8,8 @@ import type { UpToOptions, UpToTarget } from './following.js'
 /** A failed attempt to update the tables, which will be retried. */
 export interface SqlFailure<Event = RecordedEvent> {
   /**
-   * The event for which `apply` threw. It is `undefined` if something else failed, such as the connection or the
-   * commit.
+   * The event for which `apply` or `applyBatch` threw. It is `undefined` if something else failed, such as the
+   * connection or the commit, or if `applyBatch` failed for several events but for none of them alone.
    */
   readonly event: Event | undefined
   /** The number of consecutive failures, starting at 1. */
@@ -35,6 +35,8 @@ export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
    * and retried, with a delay that grows to 5 seconds.
    */
   readonly apply: (sql: Sql, event: Event) => unknown
+  /** To write many events with one statement, pass this instead of `apply`: see {@link SqlBatchProjectionOptions}. */
+  readonly applyBatch?: undefined
   /**
    * Removes all rows of an entity. After a deletion, redaction, undeletion or erasure, the projection calls it, and then
    * `apply` for the entity's remaining events, in one transaction. The entity may have no rows.
@@ -66,6 +68,25 @@ export interface SqlProjectionOptions<Sql, Event = RecordedEvent<EventType>> {
    * Aborting it closes the projection. If `projectInto()` is still waiting for the database, that call rejects instead.
    */
   readonly signal?: AbortSignal | undefined
+}
+
+/**
+ * The options of `projectInto()` for a projection that writes many events with one statement.
+ *
+ * @typeParam Sql The database driver's connection, inside a transaction.
+ */
+export interface SqlBatchProjectionOptions<Sql, Event = RecordedEvent<EventType>>
+  extends Omit<SqlProjectionOptions<Sql, Event>, 'apply' | 'applyBatch'> {
+  /**
+   * Writes 1 to 1,000 events to the tables. They are in the order of the log, and several may belong to one entity. The
+   * rows must not depend on how events are divided into batches. It must return or await its queries.
+   *
+   * If it throws, the transaction is rolled back, and repeated with one event in each call to find the failing event.
+   * The projection then continues as after a failure of `apply`.
+   */
+  readonly applyBatch: (sql: Sql, events: readonly Event[]) => unknown
+  /** `applyBatch` takes its place. */
+  readonly apply?: undefined
 }
 
 /** A running projection that keeps SQL tables up to date with the log. */

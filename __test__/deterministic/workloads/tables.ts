@@ -1,5 +1,5 @@
-// Every process projects into one SQL database, with an `apply` that fails and leaves statements behind. Meanwhile
-// events are deleted, redacted, undeleted, erased and compacted, and a rule expires others.
+// Every process projects into one SQL database, with an `apply` or `applyBatch` that fails and leaves statements behind.
+// Meanwhile events are deleted, redacted, undeleted, erased and compacted, and a rule expires others.
 import { createRequire } from 'node:module'
 import type { RecordedEvent, Store } from '../../../index.js'
 import { projectInto, type SqlAdapter, type SqlProjection } from '../../../src/sql/index.js'
@@ -73,6 +73,7 @@ export async function tables(mode: Mode): Promise<void> {
   const database = databaseOf(world)
   const failures = pick([0.02, 0.2])
   const hasRule = chance(0.5)
+  const hasBatches = chance(0.5)
   const removals = { begun: 0, running: new Set<{ readonly process: Process }>() }
   const deletions: string[] = []
   /** The people whose erasure has begun. They are numbered, and the next few are still in use. */
@@ -81,10 +82,13 @@ export async function tables(mode: Mode): Promise<void> {
   const ageing = new Map<number, string>()
   const tried = new Set<number>()
 
-  function apply(sql: Connection, event: RecordedEvent): unknown {
-    const { who, n, secret } = contentOf(event)
-    const values = [event.entity, event.fact, who, n, secret].map((text) => `'${text}'`)
-    const insert = () => sql.query(`INSERT INTO applied VALUES (${event.position}, ${values})`)
+  function applyBatch(sql: Connection, events: readonly RecordedEvent[]): unknown {
+    const rows = events.map((event) => {
+      const { who, n, secret } = contentOf(event)
+      const values = [event.entity, event.fact, who, n, secret].map((text) => `'${text}'`)
+      return `(${event.position}, ${values})`
+    })
+    const insert = () => sql.query(`INSERT INTO applied VALUES ${rows}`)
     if (chance(0.3)) return void sql.query('SELECT 1').then(insert)
     async function mayFail(): Promise<void> {
       await sleep(spread(0.1, 10))
@@ -94,6 +98,8 @@ export async function tables(mode: Mode): Promise<void> {
     }
     return Promise.all([sleep(spread(0.1, 50)).then(insert), mayFail()])
   }
+
+  const apply = (sql: Connection, event: RecordedEvent) => applyBatch(sql, [event])
 
   // Each process has an adapter of its own, so that no promise passes between them.
   const start = (store: Store) =>
@@ -106,7 +112,7 @@ export async function tables(mode: Mode): Promise<void> {
         // This fails the second time, because no deletion may need a rebuild.
         reset: (sql) =>
           sql.query('CREATE TABLE applied (position int, entity, fact, who, n, secret)'),
-        apply,
+        ...(hasBatches ? { applyBatch } : { apply }),
         remove: (sql, entity) => sql.query(`DELETE FROM applied WHERE entity = '${entity}'`),
         onRetry() {},
       },

@@ -6,7 +6,7 @@ import type { ProjectionDefinition } from './options.js'
 
 const running = new WeakMap<StoreContext, Map<ProjectionDefinition, string>>()
 
-const textOf = ({ reset, apply }: ProjectionDefinition): string => `${reset}\n${apply}`
+const textOf = ({ reset, applier }: ProjectionDefinition): string => `${reset}\n${applier.given}`
 
 /** Registers a projection under the name of its lease. Throws if a different one has that name and revision. */
 export function register(

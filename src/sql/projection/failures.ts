@@ -7,6 +7,7 @@ import { warn } from '../../core/health/warnings.js'
 import { backoffMs } from '../../core/loop/task.js'
 import type { DataKeys } from '../../personal/codec/envelope.js'
 import { impersonalSummary, withheld } from '../../personal/read/impersonal.js'
+import type { SqlFailure } from '../../types/index.js'
 import type { RunnerStatus } from './lease.js'
 import type { ProjectionDefinition } from './options.js'
 import type { TargetFailure } from './tables.js'
@@ -18,6 +19,9 @@ const BACKOFF = [100, 5000] as const
 const ATTEMPTS_BEFORE_WARNING = 5
 const MAX_MESSAGE_LENGTH = 1000
 
+const reasonFor = (error: unknown): string =>
+  reasonOf(error, messageOf).slice(0, MAX_MESSAGE_LENGTH)
+
 export class ProjectionFailures {
   /** The number of consecutive failures. */
   count = 0
@@ -28,6 +32,7 @@ export class ProjectionFailures {
   /** Set if `onRetry` has thrown, perhaps the error that it was given. */
   #hasListenerThrown = false
   #hasWarned = false
+  #hasWarnedOfBatch = false
   /** If set, this text is recorded instead of an error message, which may quote a deleted event. */
   #substitute: string | undefined
 
@@ -38,7 +43,7 @@ export class ProjectionFailures {
 
   /** Records a failure, and returns the backoff. It calls `onRetry`, or else warns once per series of failures. */
   async add({ error, event, from, isOutage, isRemoval, tracked }: TargetFailure): Promise<number> {
-    const { name, onRetry } = this.#definition
+    const { name, applier, onRetry } = this.#definition
     const attempt = ++this.count
     const what =
       from === undefined
@@ -47,8 +52,8 @@ export class ProjectionFailures {
           ? 'remove() failed'
           : event === undefined
             ? `The database rejected the transaction for the events from position ${from}`
-            : `apply() failed for the event at position ${event.position}`
-    const reason = reasonOf(error, messageOf).slice(0, MAX_MESSAGE_LENGTH)
+            : `${applier.name}() failed for the event at position ${event.position}`
+    const reason = reasonFor(error)
     const keys = this.#keys
     const isEncrypted = keys !== undefined && (event !== undefined || !isOutage)
     const isPlain = tracked !== undefined && tracked.use === undefined
@@ -64,12 +69,7 @@ export class ProjectionFailures {
     const summary = isEncrypted ? `${what}: ${impersonalSummary(error)}` : undefined
     this.newest = { error: substitute ?? saved, summary, isOutage }
 
-    try {
-      onRetry?.({ event, attempt, error })
-    } catch (thrown) {
-      this.#hasListenerThrown = true
-      throw thrown
-    }
+    this.#tellListener({ event, attempt, error })
     if (
       onRetry === undefined &&
       (!isOutage || attempt >= ATTEMPTS_BEFORE_WARNING) &&
@@ -80,6 +80,30 @@ export class ProjectionFailures {
       warn('TETRALOG_HANDLER_FAILED', text, framesOf(error).slice(1) || undefined)
     }
     return backoffMs(attempt, BACKOFF)
+  }
+
+  /**
+   * Reports a batch that has failed although each of its events has then succeeded. The tables are right, but a mistake
+   * that only batches meet would otherwise make every rebuild slow without a sign.
+   */
+  addBatch({ error, isOutage, tracked }: TargetFailure): void {
+    const { name, onRetry } = this.#definition
+    this.#tellListener({ event: undefined, attempt: this.count + 1, error })
+    if (onRetry !== undefined || isOutage || this.#hasWarnedOfBatch) return
+    this.#hasWarnedOfBatch = true
+    const reason = tracked?.use === undefined ? reasonFor(error) : withheld(error)
+    const text = `applyBatch() of the projection '${name}' failed for several events, which were then applied one at a time. That is slower, so check that it copes with many events, also of one entity. The error was: ${reason}`
+    warn('TETRALOG_HANDLER_FAILED', text, framesOf(error).slice(1) || undefined)
+  }
+
+  #tellListener(failure: SqlFailure): void {
+    const { onRetry } = this.#definition
+    try {
+      onRetry?.(failure)
+    } catch (thrown) {
+      this.#hasListenerThrown = true
+      throw thrown
+    }
   }
 
   /** Records the error that stops the projection, and returns its message as it may be saved and logged. */

@@ -16,7 +16,7 @@ import {
 import { wellFormed } from '../../core/validate/text.js'
 import { checkFunction } from '../../folds/fold.js'
 import { canonicalKey, keyOfFilters } from '../../folds/snapshots/saved-states.js'
-import type { SqlProjectionOptions } from '../../types/index.js'
+import type { RecordedEvent, SqlProjectionOptions } from '../../types/index.js'
 import { digestOf } from '../statements/target.js'
 
 const KEYS = [
@@ -25,6 +25,7 @@ const KEYS = [
   'match',
   'reset',
   'apply',
+  'applyBatch',
   'remove',
   'partial',
   'durability',
@@ -37,7 +38,21 @@ const KEYS = [
 /** The largest value of an SQL `integer`. */
 const MAX_REVISION = 2 ** 31 - 1
 
-export interface ProjectionDefinition extends SqlProjectionOptions<unknown> {
+/** With up to 32 columns, one statement for this many events stays within SQLite's limit of 32,766 parameters. */
+const MAX_BATCH = 1000
+
+/** The program's `apply` or `applyBatch`. */
+export interface Applier {
+  readonly name: 'apply' | 'applyBatch'
+  /** The function as the program has passed it. */
+  readonly given: unknown
+  /** The most events that `call` takes. */
+  readonly limit: number
+  readonly call: (sql: unknown, events: readonly RecordedEvent[]) => unknown
+}
+
+export interface ProjectionDefinition extends Omit<SqlProjectionOptions<unknown>, 'apply'> {
+  readonly applier: Applier
   readonly revision: number
   readonly filters: readonly CheckedFilter[]
 }
@@ -56,19 +71,35 @@ function removalOf(remove: unknown): ProjectionDefinition['remove'] {
   )
 }
 
+function applierOf(apply: unknown, applyBatch: unknown): Applier {
+  if (applyBatch === undefined) {
+    checkFunction(apply, 'options.apply')
+    const one = apply as (sql: unknown, event: unknown) => unknown
+    return { name: 'apply', given: apply, limit: 1, call: (sql, events) => one(sql, events[0]) }
+  }
+  checkFunction(applyBatch, 'options.applyBatch')
+  if (apply !== undefined)
+    throw invalidArgument(
+      'options.applyBatch',
+      'cannot be combined with apply: remove apply, because applyBatch also gets single events',
+    )
+  const call = applyBatch as Applier['call']
+  return { name: 'applyBatch', given: applyBatch, limit: MAX_BATCH, call }
+}
+
 export function definitionOf(options: unknown): ProjectionDefinition {
   const given = readFields(options, 'options', KEYS)
   const name = wellFormed(given.name, 'options.name')
   if (name === '') throw invalidArgument('options.name', 'must not be empty')
   checkFunction(given.reset, 'options.reset')
-  checkFunction(given.apply, 'options.apply')
+  const applier = applierOf(given.apply, given.applyBatch)
   const filters = followedFilters(given.match, 'options.match')
   return {
     name,
     revision: integer(given.revision ?? 1, 'options.revision', 0, MAX_REVISION),
     filters,
     reset: given.reset as ProjectionDefinition['reset'],
-    apply: given.apply as ProjectionDefinition['apply'],
+    applier,
     remove: removalOf(given.remove),
     partial: boolean(given.partial ?? false, 'options.partial'),
     durability: deliveryDurability(given.durability),

@@ -410,6 +410,9 @@ export class Runner implements LeaseHolder {
 
   #advance(position: number, applied: number): void {
     this.#scannedUpTo = position
+    const { batchFailure } = this.#tables
+    this.#tables.batchFailure = undefined
+    if (batchFailure) this.#failures.addBatch(batchFailure)
     this.#failures.clear()
     this.task.succeeded()
     this.#progress?.report(applied, position)

@@ -29,6 +29,8 @@ export class TargetFailure {
   readonly isOutage: boolean
   /** The event that was being applied. */
   event: RecordedEvent | undefined
+  /** Whether several events were being applied in one call. */
+  isBatch = false
   /** Whether `remove` was running. */
   isRemoval = false
   /** The position of the first event that could not be committed. */
@@ -77,6 +79,8 @@ export class Tables {
   pending: { readonly since: number; hasBegunWork: boolean } | undefined
   /** The undecryptable events that committed transactions have skipped. */
   readonly skipped: SkippedEvents
+  /** The failure of a batch whose events were then committed one at a time. The runner reports and clears it. */
+  batchFailure: TargetFailure | undefined
   /** Undefined without encryption. */
   readonly rowUse: RowUse | undefined
   readonly #context: StoreContext
@@ -251,30 +255,40 @@ export class Tables {
   }
 
   /**
-   * If `apply` meets an undecryptable event, this repeats the transaction once, with a savepoint for each such event.
-   * They cannot simply be left out, because `apply` may not need the payloads of the others.
+   * If a call with several events fails, or `apply` meets an undecryptable event, this repeats the transaction once. It
+   * then has a call for each event, which finds the failing one, and a savepoint for each undecryptable one. Those
+   * cannot simply be left out, because `apply` may not need their payloads.
    */
   async #commit(events: readonly RecordedEvent[], plan: Plan): Promise<boolean> {
     try {
-      return await this.#commitAll(events, plan)
+      return await this.#commitAll(events, plan, this.#definition.applier.limit)
     } catch (failure) {
-      const { event, error } = failure instanceof TargetFailure ? failure : {}
-      if (event === undefined || !isUndecryptable(error, event)) throw failure
+      if (!(failure instanceof TargetFailure) || this.isClosing) throw failure
+      const { event, error, isBatch } = failure
+      const suspects = isBatch ? events : event ? [event] : []
+      const isSkipped = suspects.some((one) => isUndecryptable(error, one))
+      if (!isBatch && !isSkipped) throw failure
       const again = events.map(asStored)
-      return this.#commitAll(again, plan, new Set(again.filter(cannotBeDecrypted)))
+      const undecryptable = new Set(again.filter(cannotBeDecrypted))
+      const isCommitted = await this.#commitAll(again, plan, 1, undecryptable)
+      if (isCommitted && !isSkipped) this.batchFailure = failure
+      return isCommitted
     }
   }
 
+  /** Passes up to `limit` events in each call. With `undecryptable`, that must be 1. */
   async #commitAll(
     events: readonly RecordedEvent[],
     { next, removed = [] }: Plan,
+    limit: number,
     undecryptable?: ReadonlySet<RecordedEvent>,
   ): Promise<boolean> {
     const [keys, requiredFields] = [dataKeys(this.#context.session), fieldChecks(this.#context)]
     const tracked = keys && new HandlerAttempt(keys, this.rowUse?.at(this.state))
-    const { apply } = this.#definition
+    const apply = this.#definition.applier.call
     const remove = this.#definition.remove as (sql: unknown, entity: string) => unknown
     let isRemoving = false
+    let isBatch = false
     let current: RecordedEvent | undefined
     const skipped = new Set<RecordedEvent>()
     const throwIfClosing = this.#throwIfClosing
@@ -287,13 +301,18 @@ export class Tables {
         )
         isRemoving = false
       }
-      for (const event of events) {
+      for (let at = 0; at < events.length; at += limit) {
         throwIfClosing()
-        current = event
-        tracked?.add(keyOfEvent(event))
-        requiredFields?.admit(event)
-        const work = (sql: unknown) =>
-          tracked ? tracked.run(apply, sql, event) : apply(sql, event)
+        const some = events.slice(at, at + limit)
+        for (const one of some) {
+          current = one
+          tracked?.add(keyOfEvent(one))
+          requiredFields?.admit(one)
+        }
+        const event = some[0] as RecordedEvent
+        isBatch = some.length > 1
+        if (isBatch) current = undefined
+        const work = (sql: unknown) => (tracked ? tracked.run(apply, sql, some) : apply(sql, some))
         if (undecryptable?.has(event)) {
           const isApplied = yield* transaction.callOrUndo(work, (error) =>
             isUndecryptable(error, event),
@@ -304,6 +323,7 @@ export class Tables {
           const waiting = transaction.call(work)
           if (waiting !== undefined) yield waiting
         }
+        isBatch = false
       }
       current = undefined
       throwIfClosing()
@@ -313,6 +333,7 @@ export class Tables {
     } catch (failure) {
       if (failure instanceof TargetFailure) {
         failure.event = current
+        failure.isBatch = isBatch
         failure.isRemoval = isRemoving
         failure.tracked = tracked
       }
