@@ -57,7 +57,9 @@ await runProgram({
       await ownWrites(settings, server, measure)
       const emmett = optionalPackage<Emmett>('@event-driven-io/emmett-postgresql', mayInstall)
       if (emmett) await fillEmmett(emmett.exports, server.connectionString, pool, workload)
-      await measure(postgresRebuilds(store, workload, server, pool, emmett))
+      await measure(postgresRebuilds(store, workload, server, pool, 'event', emmett))
+      // Emmett's projector passes its handler one event at a time, so it has no faster form.
+      await measure(postgresRebuilds(store, workload, server, pool, 'batch'))
     } else leaveOut('PostgreSQL', 'postgres')
 
     const sqlite = optionalPackage<DatabaseClass>('better-sqlite3', mayInstall)

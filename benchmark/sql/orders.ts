@@ -34,12 +34,24 @@ export const RESET = `DROP TABLE IF EXISTS orders;
 export const UPSERT = `INSERT INTO orders VALUES ($1, 1, $2, $3) ON CONFLICT (id)
   DO UPDATE SET items = orders.items + 1, total = orders.total + excluded.total, last_sku = excluded.last_sku`
 
+/** The same for many events. PostgreSQL changes a row only once in a statement, so they are first combined by order. */
+export const UPSERT_ALL = `INSERT INTO orders
+  SELECT id, count(*), sum(total), (array_agg(sku ORDER BY nth DESC))[1]
+  FROM unnest($1::text[], $2::integer[], $3::text[]) WITH ORDINALITY AS item (id, total, sku, nth) GROUP BY id
+  ON CONFLICT (id) DO UPDATE
+  SET items = orders.items + excluded.items, total = orders.total + excluded.total, last_sku = excluded.last_sku`
+
 export const REMOVE = 'DELETE FROM orders WHERE id = $1'
 
 export const SELECT = 'SELECT id, items, total, last_sku FROM orders'
 
 export function upsertValues(entity: string, item: Item): [string, number, string] {
   return [entity, item.quantity * item.priceCents, item.sku]
+}
+
+export function upsertAllValues(events: readonly Pick<OrderEvent, 'entity' | 'payload'>[]) {
+  const rows = events.map(({ entity, payload }) => upsertValues(entity, payload))
+  return [0, 1, 2].map((column) => rows.map((row) => row[column]))
 }
 
 /** Events are computed from their number, so that no contender pays for collecting a heap that holds them all. */

@@ -18,7 +18,7 @@ import {
   upsertValues,
   type Workload,
 } from './orders.js'
-import { loopInPostgres, projectIntoPostgres } from './postgres.js'
+import { loopInPostgres, projectIntoPostgres, type Statements } from './postgres.js'
 
 interface Side extends Pick<Contender, 'name' | 'kind'> {
   /** `revision` is higher in each round. */
@@ -60,10 +60,11 @@ export function postgresRebuilds(
   workload: Workload,
   server: PostgresServer,
   pool: pg.Pool,
-  emmett: Package<Emmett> | undefined,
+  statements: Statements,
+  emmett?: Package<Emmett>,
 ): Measurement {
   const target: Target = {
-    name: server.name,
+    name: statements === 'batch' ? `one statement a batch, ${server.name}` : server.name,
     async clear() {
       await pool.query('DROP TABLE IF EXISTS orders')
       await pool.query('CHECKPOINT')
@@ -73,7 +74,13 @@ export function postgresRebuilds(
   const tetralog: Side = {
     ...ours,
     async rebuild(revision) {
-      await using projection = await projectIntoPostgres(store, pool, 'orders', revision)
+      await using projection = await projectIntoPostgres(
+        store,
+        pool,
+        statements,
+        revision,
+        statements,
+      )
       await projection.upTo()
     },
   }
@@ -82,7 +89,7 @@ export function postgresRebuilds(
     kind: 'peer',
     rebuild: () => rebuildWithEmmett(emmett.exports, server.connectionString, pool),
   }
-  const loop: Side = { ...bare, rebuild: () => loopInPostgres(pool, workload) }
+  const loop: Side = { ...bare, rebuild: () => loopInPostgres(pool, workload, statements) }
   return rebuilds(workload, target, peer ? [tetralog, peer, loop] : [tetralog, loop])
 }
 
@@ -95,7 +102,8 @@ export function sqliteRebuilds(
   database.pragma('journal_mode = WAL')
   database.pragma('synchronous = FULL')
   database.exec(RESET)
-  const upsert = database.prepare(UPSERT.replaceAll(/\$\d/g, '?'))
+  const text = UPSERT.replaceAll(/\$\d/g, '?')
+  const upsert = database.prepare(text)
   const target: Target = {
     name: `better-sqlite3 ${version}`,
     clear: () => database.exec('DROP TABLE IF EXISTS orders; PRAGMA wal_checkpoint(TRUNCATE)'),
@@ -110,7 +118,8 @@ export function sqliteRebuilds(
         match: { fact: 'itemAdded' },
         reset: (sql) => sql.exec(RESET),
         remove: 'rebuild',
-        apply: (_, { entity, payload }) => upsert.run(...upsertValues(entity, payload)),
+        apply: (sql, { entity, payload }) =>
+          sql.prepare(text).run(...upsertValues(entity, payload)),
       })
       await projection.upTo()
     },
