@@ -113,11 +113,12 @@ type Hooked = Pick<Session, 'hook'>
 export const personalHook = ({ hook }: Hooked): PersonalHook => hook as PersonalHook
 
 /** Returns the data keys of a store that has the option `encryption`. */
-export const dataKeys = ({ hook }: Hooked): DataKeys | undefined => (hook as PersonalHook).keys
+export const dataKeys = ({ hook }: Hooked): DataKeys | undefined =>
+  (hook as PersonalHook | undefined)?.keys
 
 export const knownDeclarations = ({ hook }: Hooked): KnownDeclarations =>
   (hook as PersonalHook).declarations
 
 /** Returns undefined if no fact was ever declared as personal. */
 export const personalData = ({ hook }: Hooked): PersonalData | undefined =>
-  (hook as PersonalHook).declarations.personal
+  (hook as PersonalHook | undefined)?.declarations.personal

@@ -104,7 +104,7 @@ export function retentionOf(context: StoreContext): Retention {
     const given = options === undefined || Number.isInteger(options) ? {} : options
     const { dryRun = false } = readFields(given, 'options', ['dryRun'])
     refuseInvalidFilters(session, checked.match)
-    const whenChecked = () => knownDeclarations(session)?.whenChecked(checked.match, 'rule.match')
+    const whenChecked = () => knownDeclarations(session).whenChecked(checked.match, 'rule.match')
     if (boolean(dryRun, 'options.dryRun')) {
       await order.run(async () => whenChecked())
       return { events: await writer.call(RULE_DRY_RUN, checked) }
