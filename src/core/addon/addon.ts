@@ -510,7 +510,7 @@ export interface NativeStore {
   ): Promise<string>
   /**
    * Replaces the declaration. When this returns, the writer has every submission that `submitUnlessChanged()`
-   * has accepted under the earlier one.
+   * has accepted under the earlier one, and refuses the appends that `revision` outdates.
    */
   setDeclaration(text: string, revision: number): void
   /** Records that an event was appended which is not known to follow the declaration. */
