@@ -86,6 +86,7 @@ export type {
   ExactNumber,
   Execute,
   Executed,
+  ExecutedJointly,
   ExecutedOver,
   ExecuteOptions,
   ExpectedVersion,

@@ -80,6 +80,13 @@ describe.each(['embedded', 'shared', 'connected'])('%s', (mode) => {
     expect(await rulesInBucket()).toEqual([])
   })
 
+  test('a command over several entities waits for its upload', async () => {
+    const { bucket, store } = await open()
+    const both = { a: [count, 'a'], b: [count, 'b'] } as const
+    await store.execute(both, () => ({ a: decide(), b: decide() }), BUCKET)
+    expect(await uploadedTo(bucket)).toBe(1)
+  })
+
   test('without the bucket, calls and their repeats fail, and others go on', {
     tags: 'slow',
   }, async () => {

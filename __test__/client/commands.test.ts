@@ -1,6 +1,6 @@
 // The rules of commands that also apply to the client, which keeps no states.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { Fold } from '../../index.js'
 import { connect } from '../../src/client/index.js'
 import { served } from '../server/servers.js'
@@ -81,4 +81,83 @@ test.each([
   })
   const command = client.execute(voucher, 'a', spent, { signal: controller.signal })
   await expect(command).rejects.toMatchObject({ code: 'ERR_ABORTED', written, cause: 'too late' })
+})
+
+describe('a command over several entities', () => {
+  const both = { from: [voucher, 'a'], to: [voucher, 'b'] } as const
+
+  test('is one append, which a Store recognises by its id', async () => {
+    const { client, store } = await setUp()
+    const id = crypto.randomUUID()
+    const result = await client.execute(
+      { ...both, read: [voucher, 'c'] },
+      (states, versions, now) => {
+        expect([versions, now]).toEqual([{ from: -1, to: -1, read: -1 }, expect.any(Date)])
+        states.to.cents = 0
+        return { to: [spent(), spent()], from: spent() }
+      },
+      { id },
+    )
+    expect(result).toMatchObject({
+      states: { from: { cents: 700 }, to: { cents: 400 }, read: { cents: 1000 } },
+      versions: { from: 0, to: 1, read: -1 },
+      receipt: { count: 3, duplicate: false },
+    })
+    for (const one of [client, store]) {
+      const again = await one.execute(both, () => expect.unreachable(), { id })
+      expect(again).toMatchObject({ versions: { from: 0, to: 1 }, receipt: { duplicate: true } })
+    }
+  })
+
+  test.each([
+    ['appends', () => ({ from: spent() })],
+    ['appends nothing', () => undefined],
+    ['throws', (cents: number) => void (cents === 1000 && expect.unreachable())],
+  ])('decides again if an entity has changed while it %s', async (_, decide) => {
+    const { client, store } = await setUp()
+    const { states } = await client.execute(both, async ({ to }) => {
+      if (to.cents === 1000) await store.append({ entity: 'b', ...spent() })
+      return decide(to.cents)
+    })
+    expect(states.to.cents).toBe(700)
+  })
+
+  test('conflicts with a deletion in any entity, and reports its own conditions', async () => {
+    const { client, store } = await setUp()
+    await store.append([
+      { entity: 'b', fact: 'wrong' },
+      { entity: 'b', ...spent() },
+    ])
+    const decide = async ({ to }: { to: Voucher }) => {
+      if (to.cents === 400) await store.delete({ entity: 'b', fact: 'wrong' })
+      return { from: spent() }
+    }
+    const unless = { match: { fact: 'frozen' } }
+    expect((await client.execute(both, decide, { unless })).states.to.cents).toBe(700)
+    await store.append({ entity: 'bank', fact: 'frozen' })
+    const failed = { code: 'ERR_CONDITION_FAILED', index: 0 }
+    await expect(client.execute(both, decide, { unless })).rejects.toMatchObject(failed)
+  })
+
+  test('takes turns with the commands on each entity', async () => {
+    const { client } = await setUp()
+    const once = { attempts: 1 }
+    const [, , last] = await Promise.all([
+      client.execute(voucher, 'b', spent, once),
+      client.execute(both, () => ({ from: spent(), to: spent() }), once),
+      client.execute(voucher, 'a', spent, once),
+    ])
+    expect(last.state.cents).toBe(400)
+  })
+
+  test('refuses mistakes, and passes on what decide throws', async () => {
+    const { client, store } = await setUp()
+    const execute = client.execute as (...args: unknown[]) => Promise<unknown>
+    for (const entities of [{}, { ...both, to: [voucher, 'a'] }, { to: [voucher, [{}]] }])
+      await expect(execute(entities, () => {})).rejects.toMatchObject({ argument: 'entities' })
+    for (const decision of [spent(), [spent()], null])
+      await expect(execute(both, () => decision)).rejects.toMatchObject({ argument: 'decide' })
+    await expect(execute(both, () => Promise.reject(new Error('No.')))).rejects.toThrow('No.')
+    expect(await store.head()).toBe(-1)
+  })
 })

@@ -160,6 +160,26 @@ describe.runIf(hasPostgres)('a transaction (needs PostgreSQL)', { tags: 'slow' }
     expect(await db.agreed(store)).toEqual(['a', 'c'])
   })
 
+  test('of a command over several entities has all its events, or none', async () => {
+    const db = await postgres.database()
+    const [one, two] = [await db.open(), await db.open()]
+    const send = (store: typeof one, transaction: TransactionFunction) =>
+      store.execute(
+        { from: [WALLET, 'a'], to: [WALLET, 'b'] },
+        () => ({ from: event('a', { cents: -1 }), to: event('b', { cents: 1 }) }),
+        { transaction },
+      )
+    const seen: string[][] = []
+    const both: TransactionFunction = async (sql, events) => {
+      seen.push(events.map(({ entity }) => entity))
+      for (const { entity } of events) await insert(entity)(sql)
+    }
+    expect((await send(one, both)).states).toEqual({ from: -1, to: 1 })
+    expect(seen).toEqual([['a', 'b']])
+    await expect(send(two, both)).rejects.toMatchObject({ code: '23505' })
+    expect(await db.agreed(two)).toEqual(['a', 'b'])
+  })
+
   test('that is repeated gets its receipt, although its rows would collide or count twice', async () => {
     const db = await postgres.database()
     const [one, two] = [await db.open(), await db.open()]

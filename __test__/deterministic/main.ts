@@ -16,6 +16,7 @@ import { resets } from './workloads/resets.js'
 import { schemas } from './workloads/schemas.js'
 import { tables } from './workloads/tables.js'
 import { transactions } from './workloads/transactions.js'
+import { transfers } from './workloads/transfers.js'
 
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   consumers: consumers('consumers'),
@@ -32,6 +33,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   problems,
   transactions,
   reads,
+  transfers,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -353,6 +353,11 @@ describe.each(Object.entries(STORES))('on %s', (_, open) => {
     await whole.append([THEIRS, MINE, THEIRS])
     expect(await projection.upTo()).toBe(5)
     await projection.close()
+    const joint = await store.execute({ own: [count, OWN] }, () => ({ own: MINE }))
+    expect(joint.states).toEqual({ own: 6 })
+    const reading = () =>
+      store.execute({ own: [count, OWN], other: [count, OTHER] }, () => ({ own: MINE }))
+    await rejected(reading, 'ERR_FORBIDDEN')
     await rejected(() => store.consume('work', {}, () => {}, { from: 'start' }), 'ERR_FORBIDDEN')
     await rejected(() => store.snapshots.load(OWN), 'ERR_FORBIDDEN')
   })

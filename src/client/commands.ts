@@ -17,7 +17,7 @@ import { wellFormed } from '../core/validate/text.js'
 import { applyEvent } from '../folds/apply-event.js'
 import { changeDetector } from '../folds/commands/state-changes.js'
 import { initialStateOf } from '../folds/shared-objects.js'
-import type { AppendCondition, Filter, Fold, Receipt } from '../types/index.js'
+import type { AppendCondition, Awaitable, Filter, Fold, Receipt } from '../types/index.js'
 import { withAbortGrace } from './aborting.js'
 import { filtersFrom } from './decode.js'
 import {
@@ -63,11 +63,25 @@ interface FoldEnd {
   readonly mayAppend?: false
 }
 
+type Folded = Omit<FoldEnd, 'version'> & {
+  readonly state: unknown
+  readonly version?: number | undefined
+}
+
+/** One input of a command. Only in a command over several entities does it have a name. */
+interface Member {
+  readonly name: string
+  readonly fold: Fold<unknown>
+  readonly input: Input
+  readonly entity: string | undefined
+}
+
 interface FoldRequest {
   readonly after?: number | undefined
   readonly asOf?: unknown
   readonly partial: unknown
   readonly command?: string
+  readonly joint?: true | undefined
   readonly signal?: AbortSignal | undefined
   readonly token?: CallToken
   readonly onResponse?: (headers: Headers) => void
@@ -87,16 +101,46 @@ const initialOf = (fold: Fold<unknown>, input: Input): unknown =>
 
 const hasId = (event: unknown): boolean => Object(event).id !== undefined
 
+function memberOf([name, pair]: [string, unknown]): Member {
+  const [fold, over] = listOf(pair) as [Fold<unknown>, unknown]
+  const input = inputOf(fold, over)
+  return { name, fold, input, entity: Object(input).entity }
+}
+
+function membersOf(entities: unknown): Member[] {
+  const members = Object.entries(Object(entities)).map(memberOf)
+  const names = new Set(members.flatMap(({ entity }) => entity ?? []))
+  if (names.size > 0 && names.size === members.length) return members
+  throw invalidArgument('entities', 'must be an object of [fold, entity] that has each entity once')
+}
+
 /** Returns the events of a decision, which must not name another entity than the command's. */
-function eventsOf(decision: unknown, input: Input): readonly unknown[] {
+function eventsOf(decision: unknown, own: string | undefined): readonly unknown[] {
   return listOf(decision === undefined ? [] : decision).map((event, index) => {
-    if (!('entity' in input) || !isRecord(event)) return event
-    const { entity = input.entity } = Object(event)
-    if (entity === input.entity) return event
+    if (own === undefined || !isRecord(event)) return event
+    const { entity = own } = Object(event)
+    if (entity === own) return event
     throw invalidArgument(
       `events[${index}].entity`,
-      `is not '${input.entity}', the entity that the command loaded: leave it out, or decide over a query`,
+      `is not '${own}', the entity that the command loaded: leave it out, or decide over a query`,
     )
+  })
+}
+
+/** Returns the events of a decision on several entities, and adds the entity of each to `owners`. */
+function eventsOfAll(
+  decision: unknown = {},
+  members: readonly Member[],
+  owners: (string | undefined)[],
+): readonly unknown[] {
+  const refuse = (): never => {
+    throw invalidArgument('decide', 'must return events under the names of their entities')
+  }
+  return Object.entries(isRecord(decision) ? decision : refuse()).flatMap(([name, own]) => {
+    const { entity } = members.find((one) => one.name === name) ?? refuse()
+    const events = eventsOf(own, entity)
+    for (const _ of events) owners.push(entity)
+    return events
   })
 }
 
@@ -133,46 +177,47 @@ export class Commands {
     })
   }
 
-  async execute(
-    fold: Fold<unknown>,
-    over: unknown,
-    decide: unknown,
-    options: unknown = {},
-  ): Promise<object> {
-    const input = inputOf(fold, over)
+  async execute(...args: unknown[]): Promise<object> {
+    const isJoint = typeof args[1] === 'function' && !Object(args[0]).apply
+    const [decide, options = {}] = args.slice(isJoint ? 1 : 2)
+    const members = isJoint ? membersOf(args[0]) : [memberOf(['', args])]
+    const entities = members.flatMap(({ entity }) => entity ?? [])
     const given = readFields(options, 'options', EXECUTE_KEYS)
     if (typeof decide !== 'function')
       throw invalidArgument('decide', `must be a function, not ${describe(decide)}`)
-    if ('match' in input && given.unless !== undefined)
+    if (entities.length === 0 && given.unless !== undefined)
       throw invalidArgument(
         'options.unless',
         'cannot be set over a query, which is the condition itself',
       )
     const signal = optionalSignal(given.signal)
     const token = new CallToken(this.#transport.tokens, 'write')
-    const appends = unlessAborted(
-      this.#order.after('entity' in input ? [input.entity] : []),
-      signal,
-    )
+    const appends = unlessAborted(this.#order.after(entities), signal)
     // Concurrent commands on one input would only make each other retry, so they take turns.
-    const key = jsonOf(input, 'over')
-    const turns = this.#turns.get(key) ?? { newest: undefined, length: 0 }
-    const before = turns.newest
-    const turn = before && sleep(turns.length * TURN_MS, signal, before)
-    const done = Promise.all([appends, turn]).then(() =>
-      this.#decideUntilStored(fold, input, decide as never, token, given),
+    const queues = members.map(({ input }) => {
+      const key = jsonOf(input, 'over')
+      const turns = this.#turns.get(key) ?? { newest: undefined, length: 0 }
+      const before = turns.newest
+      return [key, turns, before, before && sleep(turns.length * TURN_MS, signal, before)] as const
+    })
+    const done = Promise.all([appends, ...queues.map((queue) => queue[3])]).then(() =>
+      this.#decideUntilStored(members, isJoint, decide as never, token, given),
     )
-    // A command that is aborted while it waits must not let the next one overtake the earlier ones.
-    turns.newest = done.catch(() => signal?.aborted && before)
-    turns.length++
-    this.#turns.set(key, turns)
-    return done.finally(() => --turns.length === 0 && this.#turns.delete(key))
+    for (const [key, turns, before] of queues) {
+      // A command that is aborted while it waits must not let the next one overtake the earlier ones.
+      turns.newest = done.catch(() => signal?.aborted && before)
+      turns.length++
+      this.#turns.set(key, turns)
+    }
+    return done.finally(() => {
+      for (const [key, turns] of queues) if (--turns.length === 0) this.#turns.delete(key)
+    })
   }
 
   async #decideUntilStored(
-    fold: Fold<unknown>,
-    input: Input,
-    decide: (state: unknown, offset: number) => unknown,
+    members: readonly Member[],
+    isJoint: boolean,
+    decide: (state: unknown, offset: unknown, now: Date) => unknown,
     token: CallToken,
     {
       id,
@@ -183,101 +228,132 @@ export class Commands {
   ): Promise<object> {
     const attempts = integer(maxAttempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER)
     const command = id === undefined ? randomUuid() : checkUuid(id, 'options.id')
-    const reading = {
-      partial: boolean(partial, 'options.partial'),
-      signal: optionalSignal(options.signal),
-      token,
+    const signal = optionalSignal(options.signal)
+    const reading = { partial: boolean(partial, 'options.partial'), signal, token }
+    const isQuery = members[0]?.entity === undefined
+    const entity = isJoint ? undefined : members[0]?.entity
+    const read = ({ fold, input }: Member, more: Partial<FoldRequest>, from?: { state: unknown }) =>
+      this.#fold(fold, input, from ? from.state : initialOf(fold, input), { ...reading, ...more })
+    const statesOf = (all: readonly Folded[]) => all.map(({ state }) => state)
+    const offsetsOf = (all: readonly Folded[]) => all.map(({ version, head }) => version ?? head)
+    /** Takes one value for each member. */
+    const shaped = (values: readonly unknown[], key: 'name' | 'entity' = 'name') =>
+      isJoint ? Object.fromEntries(members.map((one, nth) => [one[key], values[nth]])) : values[0]
+    const result = async (reads: readonly Awaitable<Folded>[], receipt?: Receipt) => {
+      const all = await Promise.all(reads)
+      return {
+        [isJoint ? 'states' : 'state']: shaped(statesOf(all)),
+        [isJoint ? 'versions' : isQuery ? 'head' : 'version']: shaped(offsetsOf(all)),
+        receipt,
+      }
     }
-    const isEntity = 'entity' in input
-    const result = (state: unknown, offset: number | undefined, receipt?: Receipt) => ({
-      state,
-      [isEntity ? 'version' : 'head']: offset,
-      receipt,
-    })
-    const replay = (bounds: Pick<FoldRequest, 'asOf' | 'signal'>) =>
-      this.#fold(fold, input, initialOf(fold, input), { ...reading, ...bounds })
-    const repeated = async (receipt: Receipt, signal: AbortSignal | undefined) => {
-      const { state, version, head } = await replay({ signal })
-      return result(state, version ?? head, receipt)
-    }
+    const repeated = (receipt: Receipt, signal: AbortSignal | undefined) =>
+      result(
+        members.map((member) => read(member, { signal })),
+        receipt,
+      )
     for (let attempt = 1; ; attempt++) {
       const startedAt = Date.now()
-      let headers: Record<string, string> | undefined
+      const headers: Record<string, string> = {}
+      // The guard is that of the earliest load.
       const onResponse = (response: Headers): void => {
         const guard = response.get(GUARD)
-        headers ??= guard === null ? {} : { [GUARD]: guard }
+        if (guard !== null && !(Number(headers[GUARD]) < Number(guard))) headers[GUARD] = guard
       }
-      let last: number | undefined
-      const loaded = await this.#fold(fold, input, initialOf(fold, input), {
-        ...reading,
-        command,
-        onResponse,
-        onApplied(position) {
-          last = position
-        },
-      })
-      if (loaded.mayAppend === false) {
+      const loaded = await Promise.all(
+        members.map(async (member) => {
+          let last: number | undefined
+          const folded = await read(member, {
+            command,
+            joint: isJoint || undefined,
+            onResponse,
+            onApplied(position) {
+              last = position
+            },
+          })
+          // A state that `decide` may have changed is loaded again for the caller.
+          return { ...member, ...folded, last, hasChanged: changeDetector(folded.state) }
+        }),
+      )
+      const { mayAppend, unless, durability = options.durability } = loaded[0] as Folded
+      if (mayAppend === false) {
         const detail =
           "A command needs a token with the permission 'append': use load() to only read."
         throw errorOf({ code: 'ERR_FORBIDDEN', detail, needed: 'append' })
       }
-      const { durability = options.durability } = loaded
-      // An empty append waits until the bucket has the events on which the outcome rests.
-      const confirm = async () =>
-        durability === 'bucket' &&
-        this.#send('/events', [], { durability, signal: reading.signal }, { token })
-      const earlier = loaded.receipt
-      if (earlier) return confirm().then(() => repeated(receiptOf(earlier), reading.signal))
-      const offset = (loaded.version ?? loaded.head) as number
-      // A state that `decide` may have changed is loaded again for the caller.
-      const hasChanged = changeDetector(loaded.state)
-      const decision = await unlessAborted(decide(loaded.state, offset), reading.signal)
-      const events = eventsOf(decision, input)
-      const isChanged = hasChanged()
-      if (events.length === 0) {
-        await confirm()
-        if (!isChanged) return result(loaded.state, offset)
-        return result(
-          last === undefined ? initialOf(fold, input) : (await replay({ asOf: last })).state,
-          offset,
-        )
-      }
-      throwIfAborted(reading.signal)
-      // Events with ids are safe to repeat as they are. The server derives the ids of others from the command's.
-      const hasIds = id === undefined && events.some(hasId)
-      const path = hasIds
-        ? '/events'
-        : `/commands/${command}${isEntity ? `?entity=${encodeURIComponent(input.entity)}` : ''}`
-      const condition = isEntity ? { expect: offset } : { unless: loaded.unless }
+      // An empty append waits until the bucket has the events on which the outcome rests. With `expect`, it shows that
+      // states which were read one by one belong together.
+      const confirm = async (durability: unknown, expect?: unknown) =>
+        (durability === 'bucket' || expect) &&
+        this.#send('/events', [], { durability, expect, signal }, { token })
+      const earlier = loaded.find(({ receipt }) => receipt)?.receipt
+      if (earlier) return confirm(durability).then(() => repeated(receiptOf(earlier), signal))
+      const expect = shaped(offsetsOf(loaded), 'entity')
+      let events: readonly unknown[] = []
+      const owners: (string | undefined)[] = []
+      let failure: [unknown] | undefined
       try {
-        return await withAbortGrace(reading.signal, async ({ signal, onWritten }) => {
-          const receipt = await this.#send(
-            path,
-            events,
-            { ...options, ...condition, signal },
-            { token, headers: { ...headers }, onWritten },
-            isEntity ? input.entity : undefined,
-          )
-          onWritten(true)
-          if (receipt.duplicate && (hasIds || id !== undefined)) return repeated(receipt, signal)
-          // Only the command's own events are needed for the new state, because the append's condition ruled out any
-          // others.
-          const own = { signal, asOf: receipt.lastPosition }
-          const { state } = await (isChanged
-            ? replay(own)
-            : this.#fold(fold, input, loaded.state, { ...reading, ...own, after: offset }))
-          const end = isEntity ? receipt.lastVersion : receipt.lastPosition
-          return result(state, end, { ...receipt, duplicate: false })
-        })
+        const decision = decide(shaped(statesOf(loaded)), shaped(offsetsOf(loaded)), new Date())
+        const decided = await unlessAborted(decision, signal)
+        events = isJoint ? eventsOfAll(decided, members, owners) : eventsOf(decided, entity)
       } catch (error) {
-        const conflict = isEntity ? 'ERR_WRONG_EXPECTED_VERSION' : 'ERR_CONDITION_FAILED'
+        if (!isJoint || signal?.aborted) throw error
+        failure = [error]
+      }
+      try {
+        if (events.length > 0) {
+          throwIfAborted(signal)
+          // Events with ids are safe to repeat as they are. The server derives the ids of others from the command's.
+          const hasIds = id === undefined && events.some(hasId)
+          const path = hasIds
+            ? '/events'
+            : `/commands/${command}${entity === undefined ? '' : `?entity=${encodeURIComponent(entity)}`}`
+          const condition = isQuery ? { unless } : { expect }
+          return await withAbortGrace(signal, async ({ signal, onWritten }) => {
+            const receipt = await this.#send(
+              path,
+              events,
+              { ...options, ...condition, signal },
+              { token, headers, onWritten },
+              (index) => owners[index] ?? entity,
+            )
+            onWritten(true)
+            if (receipt.duplicate && (hasIds || id !== undefined)) return repeated(receipt, signal)
+            // Only the command's own events are needed for the new state, because the append's condition ruled out any
+            // others.
+            const own = { signal, asOf: receipt.lastPosition }
+            const reads = loaded.map(async (one) => ({
+              ...(await (one.hasChanged()
+                ? read(one, own)
+                : read(one, { ...own, after: one.version ?? one.head }, one))),
+              version: isQuery
+                ? own.asOf
+                : (receipt.versions.get(one.entity as string) ?? one.version),
+            }))
+            return result(reads, { ...receipt, duplicate: false })
+          })
+        }
+        await confirm(failure ? undefined : durability, isJoint ? expect : undefined)
+      } catch (error) {
+        const conflict = isQuery ? 'ERR_CONDITION_FAILED' : 'ERR_WRONG_EXPECTED_VERSION'
         const isConflict = error instanceof CodedError && error.code === conflict && !error.written
         if (!isConflict || attempt >= attempts) throw error
+        // Competing clients share no lock, so each waits for a random multiple of the time that an attempt takes.
+        await sleep(
+          Math.random() * Math.min((Date.now() - startedAt + 1) * 2 ** attempt, 2 * TURN_MS),
+          signal,
+        )
+        continue
       }
-      // Competing clients share no lock, so each waits for a random multiple of the time that an attempt takes.
-      await sleep(
-        Math.random() * Math.min((Date.now() - startedAt + 1) * 2 ** attempt, 2 * TURN_MS),
-        reading.signal,
+      if (failure) throw failure[0]
+      return result(
+        loaded.map(async (one) => {
+          if (!one.hasChanged()) return one
+          const asOf = one.last
+          const state =
+            asOf === undefined ? initialOf(one.fold, one.input) : (await read(one, { asOf })).state
+          return { ...one, state }
+        }),
       )
     }
   }
@@ -287,11 +363,11 @@ export class Commands {
     events: readonly unknown[],
     options: Fields<(typeof APPEND_KEYS)[number]>,
     more: Pick<TransportRequest, 'headers' | 'token' | 'turn' | 'onWritten'>,
-    entity?: string,
+    entityOf?: (index: number) => string | undefined,
   ): Promise<Receipt> {
     const { signal, unless, ...rest } = options
     const given = {
-      events: Array.from(events, (event, index) => encodeEvent(event, index, entity)),
+      events: Array.from(events, (event, index) => encodeEvent(event, index, entityOf?.(index))),
       ...rest,
       unless: encodeConditions(unless),
     }
@@ -314,7 +390,7 @@ export class Commands {
     input: Input,
     initial: unknown,
     { signal, token, onResponse, onApplied, ...reading }: FoldRequest,
-  ): Promise<FoldEnd & { readonly state: unknown }> {
+  ): Promise<Folded> {
     const { name, revision = 1 } = fold
     const named = name !== undefined && { name, revision: fold.upgrade ? undefined : revision }
     const body = { ...input, facts: copyOf(fold.facts), ...named, ...reading }

@@ -29,6 +29,7 @@ export type {
   EventsOf,
   EventType,
   Executed,
+  ExecutedJointly,
   ExecutedOver,
   ExecuteOptions,
   Filter,

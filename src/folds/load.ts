@@ -18,7 +18,7 @@ import type { FindHidden } from '../emmett/adapter-keys.js'
 import { knownDeclarations } from '../personal/hook.js'
 import type { EventType, Fold, Loaded, LoadedOver, RecordedEvent } from '../types/index.js'
 import { contention } from './commands/contention.js'
-import type { SharedLock } from './commands/shared-lock.js'
+import type { CommandLock } from './commands/shared-lock.js'
 import { refuseCorrected } from './corrected.js'
 import { hasErased } from './encrypted-states.js'
 import { DEFAULT_REVISION } from './fingerprint.js'
@@ -87,7 +87,7 @@ export function findHidden(
 interface CommandLoad {
   readonly idempotencyKey: Uint8Array | undefined
   /** Set if other processes may run commands on the same input. */
-  readonly lock: SharedLock | undefined
+  readonly lock: CommandLock | undefined
 }
 
 export interface LoadedState<S> extends FoldedState<S> {

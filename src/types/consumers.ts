@@ -46,7 +46,7 @@ export interface Delivery<Events extends EventType = AnyEvents> {
   /**
    * Runs a command like {@link Store.execute}, but only once for this consumer, event and entity. If the handler runs
    * again, nothing more is stored, and the original receipt is returned. If a handler runs several commands on one
-   * entity, pass a different `id` to each.
+   * entity, or several that each cover a query or several entities, pass a different `id` to each.
    */
   execute: Execute<Events>
 }

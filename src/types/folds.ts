@@ -210,6 +210,63 @@ export interface ExecutedOver<S> {
   readonly receipt: Receipt | undefined
 }
 
+/** The result of a command over several entities. Its states and versions include the new events. */
+export interface ExecutedJointly<States> {
+  /** The state of each entity, under the name that the command has given it. */
+  readonly states: States
+  /** The version of each entity, under the same name. */
+  readonly versions: { readonly [Name in keyof States]: number }
+  /** The receipt of the one append that has all events, or `undefined` if `decide` returned none. */
+  readonly receipt: Receipt | undefined
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: a fold is invariant in its state and its events
+type Anything = any
+
+/** The entities of a command, each with its fold, under names of the program's choice. */
+type NamedEntities<Events extends EventType> = {
+  readonly [name: string]: readonly [
+    fold: 0 extends 1 & Events
+      ? Fold<Anything, Anything>
+      :
+          | Fold<Anything, StoreEvents<Events>>
+          | (Fold<Anything, Anything> & { readonly facts: readonly StoreEvents<Events>['fact'][] }),
+    entity: string,
+  ]
+}
+
+type StatesOf<Entities> = {
+  -readonly [Name in keyof Entities]: Entities[Name] extends readonly [
+    { readonly initial: () => infer S },
+    string,
+  ]
+    ? S
+    : never
+}
+
+/** The events that a command may append to one of its entities. In an untyped store, they are those of its fold. */
+type EventsOfEntity<Events extends EventType, Entity> = 0 extends 1 & Events
+  ? Entity extends readonly [Fold<Anything, infer E>, string]
+    ? E
+    : EventType
+  : StoreEvents<Events>
+
+/** The keys and the values of any member of a union. */
+type AnyKey<T> = T extends object ? keyof T : never
+type AnyValue<T> = T extends object ? T[keyof T] : never
+
+/** What `decide` returns for several entities. `D` is its actual result, whose names and encrypted fields are checked. */
+type JointDecision<Events extends EventType, Entities, D> =
+  | ({
+      readonly [Name in keyof Entities]?: CheckedDecision<
+        EventsOfEntity<Events, Entities[Name]>,
+        ClearFieldsIn<AnyValue<D>>
+      >
+    } & { readonly [Name in Exclude<AnyKey<D>, keyof Entities>]?: never })
+  | undefined
+  // biome-ignore lint/suspicious/noConfusingVoidType: functions that only check the states return nothing
+  | void
+
 /**
  * The type of {@link Store.execute}, which runs a command: it loads a state, calls `decide`, and appends the returned
  * events with optimistic concurrency.
@@ -217,7 +274,7 @@ export interface ExecutedOver<S> {
  * `decide` may be asynchronous, and may run several times. Changes that it makes to the state are discarded. It
  * must not append to the events that it decides on, because that would make its own state out of date.
  *
- * The overloads differ in what the command covers, an entity or a query, and in where the event types come from.
+ * The overloads differ in what the command covers, an entity, several entities or a query, and in where the event types come from.
  */
 export interface Execute<Events extends EventType = AnyEvents> {
   // The unused type parameter `_` stops calls with explicit type arguments from selecting the first two overloads.
@@ -228,8 +285,8 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param over A query, or an array of filters.
-   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
-   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the head position that it reflects, and the store's time. It returns the events to
+   *   append, each with its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <
@@ -240,7 +297,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
   >(
     fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
-    decide: (state: S, head: number) => D | Promise<D>,
+    decide: (state: S, head: number, now: Date) => D | Promise<D>,
     options?: Omit<ExecuteOptions<Events>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
@@ -249,8 +306,8 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
-   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the entity's version and the store's time. It returns the events to append,
+   *   without `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <
@@ -261,7 +318,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
   >(
     fold: FoldWithFacts<S, StoreEvents<Events>, F>,
     entity: string,
-    decide: (state: S, version: number) => D | Promise<D>,
+    decide: (state: S, version: number, now: Date) => D | Promise<D>,
     options?: ExecuteOptions<Events>,
   ): Promise<Executed<S>>
   /**
@@ -271,14 +328,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param over A query, or an array of filters.
-   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
-   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the head position that it reflects, and the store's time. It returns the events to
+   *   append, each with its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, E extends EventType, const D extends Decision<E, 'id'>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
     over: Query<E> | readonly Filter[],
-    decide: (state: S, head: number) => D | Promise<D>,
+    decide: (state: S, head: number, now: Date) => D | Promise<D>,
     options?: Omit<ExecuteOptions<NoInfer<E>>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
@@ -288,14 +345,18 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param over A query, or an array of filters.
-   * @param decide Receives the state and the head position that it reflects. It returns the events to append, each with
-   *   its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the head position that it reflects, and the store's time. It returns the events to
+   *   append, each with its own `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
     fold: Fold<S, StoreEvents<Events>>,
     over: Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[],
-    decide: (state: S, head: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name, 'id'>>,
+    decide: (
+      state: S,
+      head: number,
+      now: Date,
+    ) => Awaitable<CheckedDecision<StoreEvents<Events>, Name, 'id'>>,
     options?: Omit<ExecuteOptions<Events>, 'unless'>,
   ): Promise<ExecutedOver<S>>
   /**
@@ -304,14 +365,14 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
-   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the entity's version and the store's time. It returns the events to append,
+   *   without `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, E extends EventType, const D extends Decision<E>>(
     fold: 0 extends 1 & Events ? Fold<S, E> : never,
     entity: string,
-    decide: (state: S, version: number) => D | Promise<D>,
+    decide: (state: S, version: number, now: Date) => D | Promise<D>,
     // A condition may name facts that the fold does not have.
     options?: Omit<ExecuteOptions<NoInfer<E>>, 'unless'> & Pick<ExecuteOptions, 'unless'>,
   ): Promise<Executed<S>>
@@ -321,16 +382,41 @@ export interface Execute<Events extends EventType = AnyEvents> {
    *
    * @param fold The reducer that builds the state.
    * @param entity The stream id, taken literally.
-   * @param decide Receives the state and the entity's version. It returns the events to append, without `entity`, or
-   *   nothing. If it throws, nothing is appended, and the call rejects with that error.
+   * @param decide Receives the state, the entity's version and the store's time. It returns the events to append,
+   *   without `entity`, or nothing. If it throws, nothing is appended, and the call rejects with that error.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
   <S, Name extends string = string>(
     fold: Fold<S, StoreEvents<Events>>,
     entity: string,
-    decide: (state: S, version: number) => Awaitable<CheckedDecision<StoreEvents<Events>, Name>>,
+    decide: (
+      state: S,
+      version: number,
+      now: Date,
+    ) => Awaitable<CheckedDecision<StoreEvents<Events>, Name>>,
     options?: ExecuteOptions<Events>,
   ): Promise<Executed<S>>
+  /**
+   * Runs a command on several entities, such as a transfer. It loads the state of each, calls `decide`, and appends all
+   * returned events atomically, unless one of the entities has changed meanwhile. That includes those that get no
+   * events. After a conflict, it loads and decides again.
+   *
+   * @param entities A fold and a stream id under each name, as in `{ from: [wallet, a], to: [wallet, b] }`. The folds may
+   *   differ. An entity may be named only once.
+   * @param decide Receives the states and the versions under those names, and the store's time. It returns events under
+   *   any of the names, without `entity`, or nothing. They are stored in that order. If it throws, nothing is appended,
+   *   and the call rejects with that error.
+   * @param options The idempotency key `id`, the number of `attempts`, and more.
+   */
+  <Entities extends NamedEntities<Events>, const D extends JointDecision<Events, Entities, D>>(
+    entities: Entities,
+    decide: (
+      states: StatesOf<Entities>,
+      versions: { readonly [Name in keyof Entities]: number },
+      now: Date,
+    ) => D | Promise<D>,
+    options?: ExecuteOptions<Events>,
+  ): Promise<ExecutedJointly<StatesOf<Entities>>>
   /**
    * The compiler explains an invalid call by the last overload alone. This one adapts to both kinds of command, so that
    * the error is reported at the argument that is wrong. Valid calls match an earlier one.
@@ -350,6 +436,7 @@ export interface Execute<Events extends EventType = AnyEvents> {
     decide: (
       state: S,
       version: number,
+      now: Date,
     ) => Awaitable<
       CheckedDecision<
         0 extends 1 & Events ? NoInfer<E> : StoreEvents<Events>,

@@ -15,6 +15,7 @@ import { readHead } from '../../core/read/single-events.js'
 import { refuseExtraArguments } from '../../core/validate/arity.js'
 import { refuseUnknownKeys } from '../../core/validate/options.js'
 import { execute } from '../../folds/commands/execute.js'
+import { isJointCall } from '../../folds/commands/joint/members.js'
 import { asEffects } from '../../lineage/members.js'
 import { dataKeys } from '../../personal/hook.js'
 import { HandlerAttempt } from '../../personal/read/key-use.js'
@@ -201,16 +202,11 @@ export class EventDelivery implements Delivery {
     }
   }
 
-  execute = ((
-    fold: unknown,
-    over: unknown,
-    decide: unknown,
-    options?: { readonly id?: unknown },
-    ...extra: unknown[]
-  ): Promise<unknown> => {
+  execute = ((...args: unknown[]): Promise<unknown> => {
+    const over = args[1]
+    const options = args[isJointCall(args) ? 2 : 3] as { readonly id?: unknown } | undefined
     // The entity is part of the step, so commands on different entities need no `id`.
     const step = ['execute', options?.id ?? null, typeof over === 'string' ? over : null]
-    const args = [fold, over, decide, options, ...extra]
     const amend = (decision: unknown) => this.#effects(decision)
     return this.#runStep('options.id', step, (idempotencyKey) =>
       execute(this.#origin.context, args, { idempotencyKey, amend }),

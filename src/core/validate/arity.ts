@@ -13,7 +13,7 @@ const PROMISE_METHODS = new Set(
 /** Methods that are often passed to `on()` or `then()`, and may therefore be called with any argument. */
 const LISTENERS = new Set(['close', 'sync', 'ref', 'unref'])
 /** An object with one of these members is the result of an earlier call, rather than misplaced options. */
-const RESULT_KEYS = ['position', 'events', 'state']
+const RESULT_KEYS = ['position', 'events', 'state', 'states']
 
 /** Returns the error for a call with more than `arity` arguments, unless the further ones are harmless. */
 export function extraArgumentError(

@@ -12,7 +12,7 @@ import { neededOf } from '../input.js'
 import type { RecentState } from '../recent-states.js'
 import type { Basis } from './basis.js'
 import { PendingEvent } from './pending-events.js'
-import type { CommandRequest } from './request.js'
+import type { StateRequest } from './request.js'
 
 /** How many appends with a fact are not applied in advance, after a fold has failed on such a pending event. */
 const SKIPPED_APPENDS = 1000
@@ -43,7 +43,7 @@ export interface Advance<S> {
  * Applies packed events to the fold's own state. Returns undefined if they cannot be applied before they are stored.
  */
 export function advance<S>(
-  { context, fold, input }: CommandRequest<S>,
+  { context, fold, input }: StateRequest<S>,
   { own, offset }: Basis<S>,
   packed: Buffer,
 ): Advance<S> | undefined {
@@ -87,7 +87,7 @@ function applyPending<S>(
  * with the receipt.
  */
 export function isStoredAsApplied<S>(
-  request: CommandRequest<S>,
+  request: StateRequest<S>,
   { events }: Advance<S>,
   receipt: Receipt,
   sent: readonly RecordedEvent[] | undefined,

@@ -13,6 +13,7 @@ import type { Basis } from './basis.js'
 import { eventsOfDecision } from './decision.js'
 import { DecisionAppend } from './decision-append.js'
 import type { DecisionLocks, Turn } from './decision-locks.js'
+import { eventsOfJointDecision, versionsOf } from './joint/decision.js'
 import { decideAs, type PendingDecision } from './nesting.js'
 import type { CommandRequest, Decide } from './request.js'
 
@@ -20,6 +21,7 @@ import type { CommandRequest, Decide } from './request.js'
 export interface Decider<S> extends CommandRequest<S> {
   readonly decide: Decide<S>
   readonly locks: DecisionLocks
+  readonly keys: readonly string[]
   readonly within: PendingDecision | undefined
   /** Throws if the server's log has been replaced, as by a restore, since the command was called. */
   readonly refuseOtherLog: () => void
@@ -68,14 +70,14 @@ export class CommandAttempt<S> {
 
   decide(): void {
     const command = this.#command
-    const { context, options, decide, isRetry } = command
-    const { state, offset, isGuess } = this.basis
+    const { context, options, isRetry } = command
+    const { isGuess } = this.basis
     try {
       options.signal?.throwIfAborted()
       context.session.refuseIfClosed()
       command.hasDecided = true
       command.isRetry ||= !isGuess && this.previous === undefined
-      const decision = isRetry ? this.#decideAgain() : inOwnAsyncContext(decide, state, offset)
+      const decision = isRetry ? this.#decideAgain() : this.#callDecide()
       this.#decision = decision
       if (!isThenable(decision)) return
       this.isAsync = true
@@ -106,8 +108,10 @@ export class CommandAttempt<S> {
       basis.own !== undefined &&
       !hasTransaction(command)
     try {
-      const decision = amend ? amend(this.#decision) : this.#decision
-      const events = eventsOfDecision(decision, command.input.entity)
+      const decision = this.#decision
+      const events = basis.members
+        ? eventsOfJointDecision(decision, basis.members, amend)
+        : eventsOfDecision(amend ? amend(decision) : decision, command.input.entity)
       command.refuseOtherLog()
       signal?.throwIfAborted()
       if (events.length > 0)
@@ -118,13 +122,17 @@ export class CommandAttempt<S> {
     }
   }
 
+  #callDecide(): unknown {
+    const { decide, context } = this.#command
+    const { state, offset, members } = this.basis
+    const now = new Date(context.time.now())
+    return inOwnAsyncContext(decide, state, members ? versionsOf(members) : offset, now)
+  }
+
   /** A retry may have been caused by a command within `decide`, so this call is tracked (nesting.ts). */
   #decideAgain(): unknown {
-    const { decide, locks, input, within } = this.#command
-    const { state, offset } = this.basis
-    return decideAs({ decisionLocks: locks, key: input.key, within, isDone: false }, () =>
-      inOwnAsyncContext(decide, state, offset),
-    )
+    const { locks, keys, within } = this.#command
+    return decideAs({ decisionLocks: locks, keys, within, isDone: false }, () => this.#callDecide())
   }
 
   /**

@@ -10,7 +10,7 @@ import { recentStates } from '../recent-states.js'
 import { isSameStamp, stampNow, stampSince } from '../snapshots/stamps.js'
 import { isOwn } from '../trust.js'
 import { firstCopy, OwnState } from './own-state.js'
-import type { CommandRequest } from './request.js'
+import type { MemberRequest, StateRequest } from './request.js'
 import { changeDetector } from './state-changes.js'
 
 export interface Basis<S> extends StateAtOffset<S> {
@@ -23,6 +23,19 @@ export interface Basis<S> extends StateAtOffset<S> {
   readonly isGuess: boolean
   /** Whether a server has looked up the command's id, or will do so with the append. */
   readonly isChecked: boolean
+  /** Set for a joint command. Its `offset` is a position after which no member had an event. */
+  readonly members?: readonly MemberBasis[]
+}
+
+/** One entity's part in an attempt of a joint command. */
+export interface MemberBasis {
+  readonly request: MemberRequest
+  readonly basis: Basis<unknown>
+  /** The position of the entity's newest event, or a later one. It is -1 if there is none, or if it is unknown. */
+  readonly position: number
+  /** Once the command has decided, the index of the entity's first event in the append, and the number of its events. */
+  first: number
+  count: number
 }
 
 /** Returns a basis with a copy of the fold's own state. */
@@ -31,11 +44,7 @@ export function copyBasis<S>(own: OwnState<S>, offset: number, isGuess: boolean)
 }
 
 /** Returns the state that an earlier command or load has left in the cache. It may be outdated. */
-export function findKept<S>({
-  context,
-  fold,
-  input,
-}: CommandRequest<S>): RecentState<S> | undefined {
+export function findKept<S>({ context, fold, input }: StateRequest<S>): RecentState<S> | undefined {
   if (fold.name === undefined || input.entity === undefined || context.access.isLimited)
     return undefined
   const kept = recentStates(context).get(input.stateKey(fold.name))
@@ -46,7 +55,7 @@ export function findKept<S>({
  * Returns an entity's state if that needs no waiting, because the cached state is current or the history is short. The
  * state reflects every write that had finished before the command with the ticket `since` was called.
  */
-export function readBasisNow<S>(request: CommandRequest<S>, since: number): Basis<S> | undefined {
+export function readBasisNow<S>(request: StateRequest<S>, since: number): Basis<S> | undefined {
   const { context, fold, input } = request
   const { entity } = input
   if (entity === undefined) return undefined
@@ -66,7 +75,7 @@ const isCurrent = (kept: RecentState, stamp: Stamp, offset: number): boolean =>
 
 /** Makes a loaded state the basis. With `isRetry`, the next command on the entity does not guess its state. */
 export function loadedBasis<S>(
-  request: CommandRequest<S>,
+  request: StateRequest<S>,
   loaded: LoadedState<S>,
   isRetry: boolean,
 ): Basis<S> {
@@ -75,7 +84,7 @@ export function loadedBasis<S>(
 
 /** `before` is the cached state that the loaded state replaces. */
 function basisAfterLoad<S>(
-  request: CommandRequest<S>,
+  request: StateRequest<S>,
   loaded: LoadedState<S>,
   before: RecentState<S> | undefined,
   isRetry: boolean,

@@ -8,9 +8,10 @@ import type { CommandAppend, ReadBack } from '../../core/append/read-back.js'
 import { perProcess, randomInt } from '../../core/loop/platform.js'
 import { eventsNow } from '../../core/read/single-events.js'
 import { packedFilters } from '../../core/read/spec.js'
-import type { Receipt, RecordedEvent } from '../../types/index.js'
+import type { AppendOptions, Receipt, RecordedEvent } from '../../types/index.js'
 import { type Advance, advance, isStoredAsApplied } from './advance.js'
 import type { Basis } from './basis.js'
+import { withMembersFirst } from './joint/conditions.js'
 import type { CommandRequest } from './request.js'
 
 const tokens = perProcess((): { last?: number } => ({}))
@@ -60,8 +61,7 @@ export class DecisionAppend<S> implements CommandAppend {
     this.readBack = isClient(context.access)
       ? { filters: input.filters && packedFilters(input.filters), events: undefined }
       : undefined
-    const condition = input.condition(basis.offset)
-    if (condition.unless) markAsOfFold(condition.unless)
+    const condition = conditionOf(request, basis)
     const options = append ? { ...append, ...condition } : condition
     this.#end = context.shutdown.begin('commands')
     try {
@@ -106,6 +106,22 @@ export class DecisionAppend<S> implements CommandAppend {
     if (this.readBack && this.pending)
       this.request.context.queue.readBacks.delete(this.pending.sequence)
     this.#end()
+  }
+}
+
+function conditionOf<S>(
+  { input, options }: CommandRequest<S>,
+  { offset, members }: Basis<S>,
+): Pick<AppendOptions, 'expect' | 'unless'> {
+  if (members === undefined) {
+    const condition = input.condition(offset)
+    if (condition.unless) markAsOfFold(condition.unless)
+    return condition
+  }
+  const inputs = members.map(({ request }) => request.input)
+  return {
+    expect: Object.fromEntries(members.map((one) => [one.request.input.entity, one.basis.offset])),
+    unless: withMembersFirst(inputs, offset, options.append?.unless),
   }
 }
 

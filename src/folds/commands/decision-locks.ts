@@ -11,7 +11,7 @@ import { systemTime, type Timer } from '../../core/loop/time.js'
 /**
  * How long a holder may keep others waiting. After that the next caller gets the lock, and the two run concurrently.
  */
-const HOLD_MS = 1000
+export const HOLD_MS = 1000
 
 /** A caller that asks for a lock. */
 export interface LockRequest {
@@ -42,7 +42,8 @@ export class Turn {
   onEnd: (() => void) | undefined
   readonly #turns: Map<string, Turn>
   readonly #key: string
-  readonly #begunAt = now()
+  /** Undefined while the turn is paused. */
+  #begunAt: number | undefined = now()
   #callers = 1
   #isOver = false
   #waiting: Waiters | undefined
@@ -97,7 +98,20 @@ export class Turn {
     this.#handOver()
   }
 
+  /** Stops the turn's clock, while its holder waits for other locks. Their holders' clocks limit that wait. */
+  pause(): void {
+    this.#begunAt = undefined
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  resume(): void {
+    this.#begunAt = now()
+    if (this.next !== undefined) this.#startTimeout()
+  }
+
   #startTimeout(): void {
+    if (this.#begunAt === undefined) return
     // Uses real time. With a frozen fake clock, a caller that waits for its own lock would otherwise hang the test.
     this.#timer ??= systemTime.after(Math.max(this.#begunAt + HOLD_MS - now(), 0), () =>
       this.#handOver(),
@@ -115,7 +129,14 @@ export class Turn {
   }
 }
 
+/** A command that other commands have to wait for, although they need other locks (priority.ts). */
+export interface PriorityClaim {
+  readonly ended: Promise<void>
+  covers(key: string): boolean
+}
+
 export class DecisionLocks {
+  readonly priorities = new Set<PriorityClaim>()
   /** The number of tickets issued so far, which is also the next ticket. */
   tickets = 0
   /** Keyed by the entity or query that is decided on. */
@@ -123,6 +144,20 @@ export class DecisionLocks {
 
   isHeld(key: string): boolean {
     return this.#turns.has(key)
+  }
+
+  heldKeys(): string[] {
+    return [...this.#turns.keys()]
+  }
+
+  /**
+   * Acquires several locks. The caller joins all their queues at once, behind everyone who is there already, so two
+   * callers have the same order in every queue, and cannot wait for each other.
+   */
+  acquireAll(keys: readonly string[], signal: AbortSignal | undefined): Turn[] | Promise<Turn[]> {
+    const request = { ticket: this.tickets++ }
+    const turns = keys.map((key) => this.acquire(key, signal, request))
+    return turns.every((turn) => turn instanceof Turn) ? turns : allTurns(turns)
   }
 
   /** Acquires a lock, synchronously if it is free. Fails if the signal is aborted. */
@@ -134,6 +169,21 @@ export class DecisionLocks {
     signal?.throwIfAborted()
     return this.#turns.get(key)?.wait(request, signal) ?? new Turn(this.#turns, key)
   }
+}
+
+async function allTurns(requested: readonly (Turn | Promise<Turn>)[]): Promise<Turn[]> {
+  const turns: Turn[] = []
+  const results = await Promise.allSettled(
+    requested.map(async (one) => {
+      const turn = await one
+      turn.pause()
+      turns.push(turn)
+    }),
+  )
+  const aborted = results.find((result) => result.status === 'rejected')
+  for (const turn of turns) aborted ? turn.leave() : turn.resume()
+  if (aborted) throw aborted.reason
+  return turns
 }
 
 /** Serialises the `execute()` calls of one `Store`. */

@@ -14,7 +14,8 @@ import { checkFold, checkFunction } from '../fold.js'
 import { inputOf } from '../input.js'
 import { withDelayedAbort } from './aborting.js'
 import { Command } from './command.js'
-import type { CommandOptions, Decide } from './request.js'
+import { isJointCall, membersOf } from './joint/members.js'
+import type { CommandOptions, Decide, JointMember } from './request.js'
 import { runCommand } from './run-command.js'
 
 const DEFAULT_ATTEMPTS = 10
@@ -32,18 +33,22 @@ export function execute(
   step?: HandlerStep,
 ): Promise<unknown> {
   try {
-    refuseExtraArguments('execute', args, 4)
-    const [fold, over, decide, options] = args as [Fold<unknown>, unknown, Decide<unknown>, unknown]
-    const checked = checkFold(fold)
-    const input = inputOf(context, over, checked, 'execute')
+    const isJoint = isJointCall(args)
+    const arity = isJoint ? 3 : 4
+    refuseExtraArguments('execute', args, arity)
+    const members = isJoint ? membersOf(context, args[0] as object) : undefined
+    const fold = members?.[0]?.fold ?? checkFold(args[0] as Fold<unknown>)
+    const input = members?.[0]?.input ?? inputOf(context, args[1], fold, 'execute')
+    const decide = args[arity - 2] as Decide<unknown>
     checkFunction(decide, 'decide')
-    const given = executeOptions(options, input.entity, step)
+    const given = executeOptions(args[arity - 1], input.entity, isJoint, step)
     const { transactions } = context.queue
     transactions?.refuseInside()
     if (given.append?.transaction !== undefined)
       requireTransactions(transactions, given.append.transaction)
-    const command = new Command(context, checked, input, decide, given)
-    const noted = given.partial ? undefined : input.noteNeed(checked.name, true)
+    const command = new Command(context, fold, input, decide, given, members)
+    let noted: Promise<unknown> | undefined
+    if (!given.partial) noted = members ? noteNeeds(members) : input.noteNeed(fold.name, true)
     const isToBucket = bucketDurability(context).appliesToAppend(given.append)
     const executed = isToBucket ? runToBucket(command) : runCommand(command)
     // The command does not wait for the record, so that commands keep the order of their calls.
@@ -51,6 +56,11 @@ export function execute(
   } catch (error) {
     return Promise.reject(error)
   }
+}
+
+function noteNeeds(members: readonly JointMember[]): Promise<unknown> | undefined {
+  const noted = members.map(({ fold, input }) => input.noteNeed(fold.name))
+  return noted.some(Boolean) ? Promise.all(noted) : undefined
 }
 
 /** Waits for the bucket outside the command's turn, so that the commands on one entity share uploads. */
@@ -74,6 +84,7 @@ const KEYS = ['id', 'attempts', 'signal', 'partial', 'unless', 'durability', 'tr
 function executeOptions(
   options: unknown,
   entity: string | undefined,
+  isJoint: boolean,
   step: HandlerStep | undefined,
 ): CommandOptions {
   if (options === undefined) {
@@ -100,7 +111,9 @@ function executeOptions(
     )
   }
   return {
-    idempotencyKey: step ? step.idempotencyKey : idempotencyKeyOfCommand(id, entity),
+    idempotencyKey: step
+      ? step.idempotencyKey
+      : idempotencyKeyOfCommand(id, isJoint ? undefined : entity),
     attempts: integer(attempts, 'options.attempts', 1, Number.MAX_SAFE_INTEGER),
     signal: optionalSignal(signal),
     partial: boolean(partial, 'options.partial'),
@@ -111,7 +124,7 @@ function executeOptions(
 
 const idBytes = new Uint8Array(16)
 
-/** The key includes the entity, so the same id on another entity is a different command. */
+/** The key includes the entity, so the same id on another entity is a different command. Joint commands and those over queries have none. */
 export function idempotencyKeyOfCommand(
   id: unknown,
   entity: string | undefined,

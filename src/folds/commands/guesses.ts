@@ -5,10 +5,10 @@ import { recentStates } from '../recent-states.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import { type Basis, copyBasis, findKept } from './basis.js'
 import { OwnState } from './own-state.js'
-import type { CommandRequest } from './request.js'
+import type { StateRequest } from './request.js'
 
 /** Returns the cached state, if it is probably current. */
-export function guessBasis<S>(request: CommandRequest<S>): Basis<S> | undefined {
+export function guessBasis<S>(request: StateRequest<S>): Basis<S> | undefined {
   const { context } = request
   const kept = recentStates(context).areMostlyCurrent ? findKept(request) : undefined
   if (kept === undefined || kept.needsCheck || !isUndisturbed(context, kept.stamp)) return undefined
@@ -16,6 +16,6 @@ export function guessBasis<S>(request: CommandRequest<S>): Basis<S> | undefined 
 }
 
 /** Records how a guess has turned out. A client stops guessing while too many are wrong. */
-export function noteGuess<S>({ context }: CommandRequest<S>, wasRight: boolean): void {
+export function noteGuess<S>({ context }: StateRequest<S>, wasRight: boolean): void {
   recentStates(context).noteUse(wasRight)
 }

@@ -6,8 +6,8 @@ import type { Command } from './command.js'
 import { contention } from './contention.js'
 import type { Turn } from './decision-locks.js'
 import { guessBasis } from './guesses.js'
-import type { CommandRequest } from './request.js'
-import type { SharedLock } from './shared-lock.js'
+import type { StateRequest } from './request.js'
+import type { CommandLock } from './shared-lock.js'
 
 /** Returns a basis that needs no waiting, unless the command has to queue behind those of other processes. */
 export function findBasisNow<S>(command: Command<S>, turn: Turn): Basis<S> | undefined {
@@ -23,8 +23,8 @@ export function findBasisNow<S>(command: Command<S>, turn: Turn): Basis<S> | und
 
 /** Loads the state. If `lock` is given and the input is contended, the load first queues for that lock. */
 export function loadCurrent<S>(
-  { context, fold, input, options }: CommandRequest<S>,
-  lock?: SharedLock,
+  { context, fold, input, options }: StateRequest<S>,
+  lock?: CommandLock,
 ): Promise<LoadedState<S>> {
   const { idempotencyKey, signal, partial } = options
   const bounds = signal === undefined ? {} : { signal }

@@ -8,7 +8,7 @@ import type { DecisionLocks } from './decision-locks.js'
 /** A repeated call of `decide`, after the state turned out to be outdated. */
 export interface PendingDecision {
   readonly decisionLocks: DecisionLocks
-  readonly key: string
+  readonly keys: readonly string[]
   /** The decision whose `decide` started this command. */
   readonly within: PendingDecision | undefined
   isDone: boolean
@@ -46,10 +46,11 @@ export function decideAs<T>(one: PendingDecision, decide: () => T | Promise<T>):
 export function refuseNested(
   within: PendingDecision | undefined,
   decisionLocks: DecisionLocks,
-  key: string,
+  keys: readonly string[],
 ): void {
   for (let one = within; one !== undefined; one = one.within) {
-    if (one.isDone || one.decisionLocks !== decisionLocks || one.key !== key) continue
+    if (one.isDone || one.decisionLocks !== decisionLocks) continue
+    if (!one.keys.some((key) => keys.includes(key))) continue
     throw invalidArgument(
       'execute()',
       'was called within `decide` of another execute() on the same events, which then has to decide again each time: return all events from one `decide`, or call one after the other',

@@ -5,7 +5,13 @@ import { originalReceipt } from '../../core/append/idempotency.js'
 import { afterAppend, hasCode } from '../../core/errors/errors.js'
 import { allSpec } from '../../core/read/spec.js'
 import { dataKeys } from '../../personal/hook.js'
-import type { Executed, ExecutedOver, Receipt, RecordedEvent } from '../../types/index.js'
+import type {
+  Executed,
+  ExecutedJointly,
+  ExecutedOver,
+  Receipt,
+  RecordedEvent,
+} from '../../types/index.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
@@ -13,18 +19,27 @@ import { newestNeeded } from '../snapshots/expired.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import type { Advance } from './advance.js'
 import type { CommandAttempt } from './attempt.js'
+import type { Basis, MemberBasis } from './basis.js'
 import type { DecisionAppend } from './decision-append.js'
 import { noteGuess } from './guesses.js'
+import { jointOutcome } from './joint/members.js'
 import { firstCopy } from './own-state.js'
-import type { CommandOutcome, CommandRequest } from './request.js'
+import type { CommandOutcome, CommandRequest, StateRequest } from './request.js'
 
-export type CommandResult<S> = Executed<S> | ExecutedOver<S>
+export type CommandResult<S> = Executed<S> | ExecutedOver<S> | ExecutedJointly<S>
+
+/** The part of an append that belongs to one input. That is all of it, except in a joint command. */
+interface Appended<S> extends Pick<DecisionAppend<S>, 'storedEvents'> {
+  readonly request: StateRequest<S>
+  readonly basis: Basis<S>
+}
 
 /** Gives an outcome the form that `execute()` returns. */
 export function toResult<S>(
   { input }: CommandRequest<S>,
-  { state, offset, receipt }: CommandOutcome<S>,
+  { state, offset, versions, receipt }: CommandOutcome<S>,
 ): CommandResult<S> {
+  if (versions) return { states: state, versions, receipt } as ExecutedJointly<S>
   return input.entity === undefined
     ? { state, head: offset, receipt }
     : { state, version: offset, receipt }
@@ -46,16 +61,73 @@ export async function awaitOutcome<S>(append: DecisionAppend<S>): Promise<Comman
 /** Returns the outcome of a decision to append nothing. A state that `decide` may have changed is loaded again. */
 export function outcomeWithoutAppend<S>(
   request: CommandRequest<S>,
-  { basis: { original, offset }, state }: CommandAttempt<S>,
+  { basis: { original, offset, members }, state }: CommandAttempt<S>,
 ): CommandOutcome<S> | Promise<CommandOutcome<S>> {
+  if (members) return outcomeOfMembers(members, unchangedMember, undefined)
   return original?.hasChanged()
     ? loadAsOf(request, original.position, undefined)
     : { state, offset, receipt: undefined }
 }
 
-/** Returns the outcome of a command whose state had to be loaded. */
-export function loadedOutcome<S>(
+async function outcomeOfMembers<S>(
+  members: readonly MemberBasis[],
+  outcomeOf: (member: MemberBasis) => CommandOutcome<unknown> | Promise<CommandOutcome<unknown>>,
+  receipt: Receipt | undefined,
+): Promise<CommandOutcome<S>> {
+  const outcomes = await Promise.all(members.map(async (member) => outcomeOf(member)))
+  const requests = members.map(({ request }) => request)
+  return jointOutcome(requests, outcomes, receipt)
+}
+
+/** Returns the outcome for a member that has got no events. */
+function unchangedMember({
+  request,
+  basis: { own, original, state, offset },
+  position,
+}: MemberBasis): CommandOutcome<unknown> | Promise<CommandOutcome<unknown>> {
+  if (own?.isUnchanged === false || original?.hasChanged())
+    return loadAsOf(request, position, undefined)
+  return { state: own ? own.copy() : state, offset, receipt: undefined }
+}
+
+/** Applies one member's events, as if they had been an append of their own. */
+function afterJointAppend<S>(
+  append: DecisionAppend<S>,
+  receipt: Receipt,
+  member: MemberBasis,
+): CommandOutcome<unknown> | Promise<CommandOutcome<unknown>> {
+  const { request, basis, first, count } = member
+  if (count === 0) return unchangedMember(member)
+  const { versions } = receipt
+  const position = receipt.position + first
+  const lastVersion = versions.get(request.input.entity) as number
+  const own = {
+    position,
+    lastPosition: position + count - 1,
+    version: lastVersion - count + 1,
+    lastVersion,
+    count,
+    duplicate: false,
+    versions,
+  }
+  return applyStored({ request, basis, storedEvents: (part) => append.storedEvents(part) }, own)
+}
+
+/** Returns the outcome of a command that was stored before: its receipt, and the states that `load` finds. */
+export async function repeatedOutcome<S>(
   request: CommandRequest<S>,
+  receipt: Receipt,
+  load: <T>(request: StateRequest<T>) => Promise<StateAtOffset<T>>,
+): Promise<CommandOutcome<S>> {
+  const { members } = request
+  const current = async <T>(one: StateRequest<T>) => loadedOutcome(one, await load(one), receipt)
+  if (members === undefined) return current(request)
+  return jointOutcome(members, await Promise.all(members.map(current)), receipt)
+}
+
+/** Returns the outcome of a command whose state had to be loaded. */
+function loadedOutcome<S>(
+  request: StateRequest<S>,
   { state, offset }: StateAtOffset<S>,
   receipt: Receipt | undefined,
 ): CommandOutcome<S> {
@@ -68,9 +140,10 @@ function outcomeAfter<S>(
   receipt: Receipt,
 ): CommandOutcome<S> | Promise<CommandOutcome<S>> {
   const { request, advance } = append
-  const { context, fold, input } = request
-  const { own, original, isGuess } = append.basis
+  const { isGuess, members } = append.basis
   if (receipt.duplicate) return loadForDuplicate(request, receipt)
+  if (members)
+    return outcomeOfMembers(members, (one) => afterJointAppend(append, receipt, one), receipt)
   if (isGuess) noteGuess(request, true)
   if (advance !== undefined) {
     const isSame = append.isStoredAsApplied(receipt)
@@ -78,6 +151,16 @@ function outcomeAfter<S>(
       ? afterAdvance(append, advance, receipt, isSame)
       : isSame.then((is) => afterAdvance(append, advance, receipt, is))
   }
+  return applyStored(append, receipt)
+}
+
+function applyStored<S>(
+  append: Appended<S>,
+  receipt: Receipt,
+): CommandOutcome<S> | Promise<CommandOutcome<S>> {
+  const { request } = append
+  const { context, fold, input } = request
+  const { own, original } = append.basis
   if (own?.take() === false || original?.hasChanged()) return loadAfter(request, receipt)
 
   const stored = append.storedEvents(receipt)
@@ -110,11 +193,11 @@ function afterAdvance<S>(
 
 const isRedacted = ({ redacted }: RecordedEvent): boolean => redacted
 
-const stateBefore = <S>({ basis }: DecisionAppend<S>): S => (basis.own?.entry ?? basis).state
+const stateBefore = <S>({ basis }: Appended<S>): S => (basis.own?.entry ?? basis).state
 
 /** Applies an append's events through a cursor. If they are passed as `known`, they are not read from the store. */
 async function readAndApply<S>(
-  append: DecisionAppend<S>,
+  append: Appended<S>,
   receipt: Receipt,
   known: readonly RecordedEvent[] | undefined,
   isComplete: boolean,
@@ -145,7 +228,7 @@ async function readAndApply<S>(
 }
 
 function applied<S>(
-  { request, basis: { own } }: DecisionAppend<S>,
+  { request, basis: { own } }: Appended<S>,
   receipt: Receipt,
   state: S,
   count: number,
@@ -160,18 +243,20 @@ async function loadForDuplicate<S>(
   request: CommandRequest<S>,
   duplicate: Receipt,
 ): Promise<CommandOutcome<S>> {
-  const { context, fold, input, options } = request
+  const { context, options } = request
   const key = options.idempotencyKey
   const receipt = key ? await originalReceipt(context.session, key, duplicate) : duplicate
-  return loadedOutcome(request, await loadState(context, fold, input, {}, options.partial), receipt)
+  return repeatedOutcome(request, receipt, ({ fold, input }) =>
+    loadState(context, fold, input, {}, options.partial),
+  )
 }
 
-const loadAfter = <S>(request: CommandRequest<S>, receipt: Receipt): Promise<CommandOutcome<S>> =>
+const loadAfter = <S>(request: StateRequest<S>, receipt: Receipt): Promise<CommandOutcome<S>> =>
   loadAsOf(request, receipt.lastPosition, receipt)
 
 /** Loads the state at a position. It loads the current one if that is unknown (-1), or if the earlier one can no longer be built. */
 async function loadAsOf<S>(
-  request: CommandRequest<S>,
+  request: StateRequest<S>,
   asOf: number,
   receipt: Receipt | undefined,
 ): Promise<CommandOutcome<S>> {

@@ -11,13 +11,13 @@ import type { RecentState } from '../recent-states.js'
 import { recentStates } from '../recent-states.js'
 import { retainedBy } from '../retained.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
-import type { CommandRequest } from './request.js'
+import type { StateRequest } from './request.js'
 
 /**
  * Returns the first copy of a state, or undefined if the program gets the state itself. That is the case for queries,
  * for unnamed folds, and for states that are too large or not plain data.
  */
-export function firstCopy<S>({ fold, input }: CommandRequest<S>, state: S): Clone<S> | undefined {
+export function firstCopy<S>({ fold, input }: StateRequest<S>, state: S): Clone<S> | undefined {
   return fold.name !== undefined && input.entity !== undefined ? cloneState(state) : undefined
 }
 
@@ -27,12 +27,12 @@ export class OwnState<S> {
   isUncacheable = false
   /** Whether the cache has agreed to store the state. While few states are reused, it admits only a sample. */
   #isAdmitted: boolean
-  readonly #request: CommandRequest<S>
+  readonly #request: StateRequest<S>
   /** The state's version at the start of the turn. */
   readonly #offset: number
   #hold: 'none' | 'taken' | 'discarded' = 'none'
 
-  constructor(request: CommandRequest<S>, entry: RecentState<S>, isAdmitted: boolean) {
+  constructor(request: StateRequest<S>, entry: RecentState<S>, isAdmitted: boolean) {
     this.#isAdmitted = isAdmitted
     this.#request = request
     this.entry = entry
@@ -45,12 +45,17 @@ export class OwnState<S> {
     return isTree ? cloneTree(state) : (cloneState(state) ?? this.entry).state
   }
 
+  /** Whether the state is still as this turn has found it. A turn that has lasted too long runs beside the next one. */
+  get isUnchanged(): boolean {
+    return this.entry.offset === this.#offset
+  }
+
   /**
    * Hides the state from the cache, so that events can be applied. Returns false if another turn has already taken or
    * advanced the state, or if it was discarded.
    */
   take(): boolean {
-    if (this.#hold === 'none' && this.entry.offset === this.#offset) {
+    if (this.#hold === 'none' && this.isUnchanged) {
       this.#hold = 'taken'
       this.entry.offset = Number.NaN
     }

@@ -5,7 +5,7 @@ import { unlessReadAborted } from '../../core/loop/stalled-calls.js'
 import type { Receipt } from '../../types/index.js'
 import type { Basis } from './basis.js'
 import { loadCurrent } from './loading.js'
-import { loadedOutcome } from './outcome.js'
+import { repeatedOutcome } from './outcome.js'
 import type { CommandOutcome, CommandRequest } from './request.js'
 
 /**
@@ -21,7 +21,8 @@ export function mayBeRepeat<S>({ context, options }: CommandRequest<S>, basis: B
 export async function findReceipt<S>(request: CommandRequest<S>): Promise<Receipt | undefined> {
   const { session } = request.context
   const { idempotencyKey: key, signal } = request.options
-  return key && unlessReadAborted(session, receiptFor(session, key, request.input.entity), signal)
+  const entity = request.members ? undefined : request.input.entity
+  return key && unlessReadAborted(session, receiptFor(session, key, entity), signal)
 }
 
 /** Returns the outcome of an earlier command with the same id, if there is one. */
@@ -29,5 +30,5 @@ export async function findRepeated<S>(
   request: CommandRequest<S>,
 ): Promise<CommandOutcome<S> | undefined> {
   const receipt = await findReceipt(request)
-  return receipt && loadedOutcome(request, await loadCurrent(request), receipt)
+  return receipt && repeatedOutcome(request, receipt, loadCurrent)
 }

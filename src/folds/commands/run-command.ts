@@ -10,6 +10,7 @@ import type { Command } from './command.js'
 import { confirmBasis, throwUnlessStale } from './conflicts.js'
 import type { Turn } from './decision-locks.js'
 import { runFollowers } from './followers.js'
+import { jointBasis } from './joint/basis.js'
 import { findBasisNow, loadCurrent } from './loading.js'
 import { awaitOutcome, type CommandResult, outcomeWithoutAppend, toResult } from './outcome.js'
 import { findRepeated, mayBeRepeat } from './repeats.js'
@@ -56,9 +57,10 @@ async function lead<S>(
   const stored = command.mustCatchUp && (await catchUp(command))
   if (stored) return stored
 
-  const basis =
-    findBasisNow(command, turn) ??
-    loadedBasis(command, await loadCurrent(command, command.sharedLock), command.hasDecided)
+  const basis = command.members
+    ? await jointBasis(command, command.members)
+    : (findBasisNow(command, turn) ??
+      loadedBasis(command, await loadCurrent(command, command.sharedLock), command.hasDecided))
   const repeated = mayBeRepeat(command, basis) && (await findRepeated(command))
   if (repeated) return repeated
 

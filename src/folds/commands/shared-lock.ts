@@ -51,6 +51,12 @@ export class SharedLocks {
   }
 }
 
+/** One command's side of its lock, or of its several locks (lock-group.ts). */
+export type CommandLock = Pick<
+  SharedLock,
+  'isRequested' | 'take' | 'join' | 'afterConflict' | 'release'
+>
+
 /** One command's side of the lock. */
 export class SharedLock {
   /** Whether the command has asked for the lock. */

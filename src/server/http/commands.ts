@@ -4,6 +4,7 @@ import { bucketDurability } from '../../bucket/store/durability.js'
 import { markAsOfFold } from '../../core/append/conditions.js'
 import { appendOnce, receiptFor } from '../../core/append/idempotency.js'
 import type { StoreContext } from '../../core/context.js'
+import { isRecord } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { checkFilters } from '../../core/read/filter.js'
 import { withoutSystemEvents } from '../../core/read/system-events.js'
@@ -37,6 +38,7 @@ const MEMBERS = [
   'asOf',
   'partial',
   'command',
+  'joint',
 ] as const
 const MAX_COMBINATIONS = 4096
 
@@ -53,7 +55,9 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
       : integer(body.revision, 'revision', 0, Number.MAX_SAFE_INTEGER)
   const after = integer(body.after ?? -1, 'after', -1, Number.MAX_SAFE_INTEGER)
   const partial = boolean(body.partial ?? false, 'partial')
-  const key = idempotencyKeyOfCommand(body.command, entity, 'command')
+  // The id of a command over several entities belongs to none of them.
+  const owner = boolean(body.joint ?? false, 'joint') ? undefined : entity
+  const key = idempotencyKeyOfCommand(body.command, owner, 'command')
   if (filters !== undefined)
     await knownDeclarations(context.queue).whenChecked(filters, 'over', exchange.signal)
   const asOf = await endOfRead(call, body.asOf, entity === undefined ? after : -1)
@@ -96,7 +100,7 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
     await refuseHidden()
     // Look for the receipt after the read. If the events include those of an earlier attempt of this command, the caller
     // then gets its receipt, and does not decide again.
-    const receipt = key && (await receiptFor(context.session, key, entity))
+    const receipt = key && (await receiptFor(context.session, key, owner))
     const awaitsBucket = key !== undefined && bucketDurability(context).level === 'default'
     if (awaitsBucket && receipt) await bucketDurability(context).after(() => receipt)
     // As in `load()`, the version of a partial state includes the expired events.
@@ -165,7 +169,8 @@ export async function appendCommand(call: HttpCall): Promise<void> {
       'is empty: a command that decides on no events needs no request',
     )
   const decision = eventsOfDecision(body.events, entity) as readonly NewEvent[]
-  if (entity === undefined) for (const one of [body.unless].flat()) markAsOfFold(one)
+  const isOverQuery = entity === undefined && !isRecord(body.expect)
+  if (isOverQuery) for (const one of [body.unless].flat()) markAsOfFold(one)
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
   const appender = guardedAppender(call) ?? contextOf(call.store, 'execute')
   sendReceipt(call, await appendOnce(appender, key, events, options), '../')

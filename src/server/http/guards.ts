@@ -5,9 +5,16 @@ import { bucketDurability } from '../../bucket/store/durability.js'
 import { UNSET } from '../../core/append/guard.js'
 import type { Appender } from '../../core/append/idempotency.js'
 import type { StoreContext } from '../../core/context.js'
+import { isRecord } from '../../core/errors/describe.js'
 import { isRefused } from '../../core/errors/errors.js'
+import { readHead } from '../../core/read/single-events.js'
 import { integer } from '../../core/validate/options.js'
 import { inputChanged } from '../../folds/commands/conflicts.js'
+import {
+  isOfMembers,
+  withMembersFirst,
+  withOwnIndex,
+} from '../../folds/commands/joint/conditions.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent } from '../../types/index.js'
 import { numberOrText } from './parameters.js'
@@ -35,13 +42,21 @@ export function guardedAppender({ store, exchange }: HttpCall): Appender | undef
   )
   const guard = { ...UNCHECKED, deletionEpoch, facts: undefined }
   const append: Appender['queue']['append'] = async (events, options, key) => {
+    const given = options as AppendOptions
+    const members = Object.keys(isRecord(given.expect) ? given.expect : {}).map((entity) => ({
+      entity,
+    }))
+    const isJoint = members.length > 0
+    const guarded = isJoint
+      ? { ...given, unless: withMembersFirst(members, await readHead(session), given.unless) }
+      : given
     const send = () =>
       queue
-        .append(events, options, key, { guard, readBack: undefined, packed: undefined })
+        .append(events, guarded, key, { guard, readBack: undefined, packed: undefined })
         .catch((error) => {
-          throw isRefused(error)
-            ? conflictOf(events as NewEvent[], options as AppendOptions)
-            : error
+          if (isRefused(error) || (isJoint && isOfMembers(error)))
+            throw conflictOf(events as NewEvent[], given)
+          throw isJoint ? withOwnIndex(error) : error
         })
     if (!bucketDurability(context).appliesToAppend(options)) return send()
     bucketDurability(context).refuseIfUnavailable()
@@ -52,6 +67,8 @@ export function guardedAppender({ store, exchange }: HttpCall): Appender | undef
 
 function conflictOf([first]: NewEvent[], { expect, unless }: AppendOptions): Error {
   if (typeof expect === 'number') return inputChanged(first?.entity, expect)
+  const [member] = Object.entries(isRecord(expect) ? expect : {})
+  if (member) return inputChanged(member[0], typeof member[1] === 'number' ? member[1] : -1, true)
   const after = [unless].flat()[0]?.after
   return inputChanged(undefined, typeof after === 'number' ? after : -1)
 }

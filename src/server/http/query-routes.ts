@@ -166,6 +166,7 @@ export const QUERY_ROUTES: readonly Route[] = [
           'The id of a command. If it has appended events, end has their receipt.',
           UUID,
         ),
+        'joint?': optional('Whether that command covers several entities.', FLAG),
       }),
     ),
     answers: {
