@@ -10,7 +10,16 @@ export interface Settings {
 }
 
 export type Unit =
-  'events/s' | 'reads/s' | 'commands/s' | 'MB/s' | 'ms' | 'µs' | 'KiB' | 'bytes/event' | 'requests'
+  | 'events/s'
+  | 'reads/s'
+  | 'commands/s'
+  | 'calls/s'
+  | 'MB/s'
+  | 'ms'
+  | 'µs'
+  | 'KiB'
+  | 'bytes/event'
+  | 'requests'
 export type Kind = 'raw' | 'tetralog' | 'peer' | 'control'
 
 export interface Contender {

@@ -13,6 +13,7 @@ const suite = (about, name) => ({
 const SUITES = {
   compare: suite('appends and reads beside a raw file, better-sqlite3 and lmdb', 'compare'),
   commands: suite('an order service beside better-sqlite3, PostgreSQL and Redis', 'commands'),
+  width: suite('every feature and interface, beside what a user would pick instead', 'width'),
   keep: suite('deletions, compaction and backups', 'keep'),
   storage: suite('compression, and the backup to a bucket', 'storage'),
   cold: suite('reads of segments that exist only in the bucket', 'cold'),

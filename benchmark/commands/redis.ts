@@ -25,6 +25,7 @@ export type RedisClass = new (options: object) => RedisClient
 export interface RedisServer {
   /** With the version. */
   readonly name: string
+  readonly port: number
   connect(enableAutoPipelining: boolean): Promise<RedisClient>
 }
 
@@ -72,5 +73,5 @@ export async function startRedis(
   // `stop()` alone sends SIGQUIT, on which Redis dumps core.
   cleanup.defer(() => server.kill().then(() => server.stop()))
   await server.start()
-  return { name: `Redis ${redisVersion()}`, connect }
+  return { name: `Redis ${redisVersion()}`, port, connect }
 }

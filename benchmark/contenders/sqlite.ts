@@ -12,15 +12,21 @@ interface Statement {
   all(...values: unknown[]): unknown[]
   iterate(...values: unknown[]): IterableIterator<unknown>
   raw(isRaw: boolean): Statement
+  pluck(): Statement
+}
+interface Transaction<T> {
+  (argument: T): void
+  readonly immediate: (argument: T) => void
 }
 export interface Database {
   pragma(text: string): unknown
   exec(sql: string): void
   prepare(sql: string): Statement
-  transaction<T>(work: (argument: T) => void): (argument: T) => void
+  transaction<T>(work: (argument: T) => void): Transaction<T>
+  backup(path: string, options?: { progress(): number }): Promise<unknown>
   close(): void
 }
-export type DatabaseClass = new (path: string) => Database
+export type DatabaseClass = new (path: string, options?: { timeout: number }) => Database
 
 type Fields = readonly [number, number, string, string, string, Uint8Array, number, Uint8Array]
 

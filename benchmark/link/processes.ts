@@ -55,7 +55,8 @@ export class Member<All extends Record<string, Order> = Orders> extends Other {
 
   /** Gives one order, and waits until it is done. */
   order<Name extends keyof All>(name: Name, ...given: Parameters<All[Name]>) {
-    this.#child.send([name, ...given])
+    // If the process has ended, the error comes from `unlessEnded()`.
+    this.#child.send([name, ...given], () => {})
     return this.unlessEnded<Awaited<ReturnType<All[Name]>>>(once(this.#child, 'message'))
   }
 }

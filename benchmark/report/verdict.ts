@@ -17,6 +17,7 @@ const WORDS: Readonly<Record<Unit, typeof SPEED>> = {
   'events/s': SPEED,
   'reads/s': SPEED,
   'commands/s': SPEED,
+  'calls/s': SPEED,
   'MB/s': SPEED,
   ms: SPEED,
   µs: SPEED,

@@ -1,4 +1,5 @@
 // Emmett's side of the suite `sql`: its event table in PostgreSQL, and its own way to rebuild a projection.
+import type { EventStore } from '@event-driven-io/emmett'
 import type pg from 'pg'
 import { type Item, RESET, UPSERT, upsertValues, type Workload } from './orders.js'
 
@@ -14,7 +15,10 @@ interface Message {
 /** The part of the package that is used here. */
 export interface Emmett {
   readonly defaultTag: string
-  getPostgreSQLEventStore(connectionString: string): {
+  getPostgreSQLEventStore(
+    connectionString: string,
+    options?: object,
+  ): EventStore & {
     readonly schema: { migrate(): Promise<unknown> }
     close(): Promise<void>
   }
