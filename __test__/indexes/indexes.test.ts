@@ -206,6 +206,26 @@ onEachBackend((make) => {
       appends.map((_, nth) => (nth < 400 ? 'stored' : nth - 400)),
     )
   })
+
+  test('an index has the events that were appended beside conditions, of its facts only', async () => {
+    const store = await make()
+    await store.indexes.create({ ...CUSTOMER, fact: 'f' })
+    const appends = Array.from({ length: 600 }, (_, nth) => {
+      const content = ofCustomer(Math.floor(nth / 3))
+      if (nth % 3 < 2)
+        return store.append({ ...EVENT, ...content, fact: nth % 6 === 0 ? 'f' : 'g' })
+      return store.append(
+        { ...EVENT, ...content },
+        { unless: { match: { ...content, fact: 'f' } } },
+      )
+    })
+    const refused = (await Promise.allSettled(appends)).map(({ status }) => status === 'rejected')
+    expect(refused).toEqual(appends.map((_, nth) => nth % 6 === 2))
+    for (let customer = 0; customer < 200; customer += 13) {
+      const filter = { ...ofCustomer(customer), fact: 'f' }
+      expect([(await found(store, filter)).length, await touched(store, filter)]).toEqual([1, 1])
+    }
+  })
 })
 
 test('counts, subscriptions, redactions and deletions find old and new events', async () => {

@@ -27,10 +27,6 @@ const GROUP_BYTES: u64 = 4 << 20;
 /// Conditions that name at most this many entities are checked against the cached heads.
 const FEW_ENTITIES: usize = 16;
 
-/// The most events of the open group that a payload condition checks one by one. Declared indexes
-/// cover only committed events, so a larger group is committed first.
-const UNINDEXED_EVENTS: u64 = 256;
-
 impl Sequencer {
     /// Validates one append and its optional tombstone. The group is unchanged unless the verdict
     /// is `Accepted`.
@@ -53,10 +49,6 @@ impl Sequencer {
         let needs_search = !append.unless.is_empty()
             && !append.is_refused
             && !self.conditions_hold_by_heads(append)?;
-        if needs_search && self.group.count() > UNINDEXED_EVENTS && self.uses_declared_index(append)
-        {
-            return Ok(Verdict::CommitFirst);
-        }
         if given_ids || needs_search {
             self.index_group();
         }
@@ -81,6 +73,7 @@ impl Sequencer {
         let slots = self.check_expected(append, &view)?;
         self.check_guard(append, &view)?;
         if needs_search {
+            self.index_values(append, &view);
             self.check_conditions(append, &view)?;
         }
         if append.events.is_empty() && tombstone.is_none() {
@@ -101,13 +94,17 @@ impl Sequencer {
         self.add_to_group(append, &slots)
     }
 
-    fn uses_declared_index(&self, append: &Append<'_>) -> bool {
-        let mut filters = append.unless.iter().flat_map(|condition| &condition.filters);
-        let layout = self.shared.layout();
-        layout
-            .declared
-            .as_ref()
-            .is_some_and(|all| filters.any(|filter| all.serving(filter).next().is_some()))
+    /// Adds the open group to the declared indexes that serve an append's conditions. Otherwise each
+    /// condition would have to check every event of the group.
+    fn index_values(&self, append: &Append<'_>, view: &View) {
+        let Some(indexes) = view.declared() else { return };
+        let filters = append.unless.iter().flat_map(|condition| &condition.filters);
+        for definition in filters.flat_map(|filter| indexes.serving(filter)) {
+            self.group_tail().index_unwritten(definition, self.group.base, |skipped| {
+                let events = self.group.events(skipped);
+                events.map(|(planned, record)| (self.dictionary.text(planned.fact), record))
+            });
+        }
     }
 
     /// The log with every event that was sequenced so far, also those that no reader sees yet.

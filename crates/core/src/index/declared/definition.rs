@@ -72,7 +72,7 @@ impl IndexDefinition {
         (!self.facts.is_empty()).then(|| self.facts.iter().map(Pattern::from).collect())
     }
 
-    fn has_fact(&self, fact: &str) -> bool {
+    pub(super) fn has_fact(&self, fact: &str) -> bool {
         self.facts.iter().any(|own| own == fact)
     }
 

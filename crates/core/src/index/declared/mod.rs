@@ -69,6 +69,54 @@ pub(super) struct TailValueIndex {
     events: HashMap<u32, SmallVec<u32, 4>>,
 }
 
+impl TailValueIndex {
+    fn add(&mut self, hash: u32) {
+        let locals = self.events.entry(hash).or_default();
+        if locals.last() != Some(&self.count) {
+            locals.push(self.count);
+        }
+    }
+
+    /// Indexes the events before `end` from their records, which must have been written.
+    fn read_up_to(&mut self, end: u32, tail: &Tail, definition: &IndexDefinition) -> Result<()> {
+        let facts = (self.count < end).then(|| definition.fact_patterns()).flatten();
+        let of_facts = facts.map(|facts| tail.with(&Criterion::Fact(&facts)));
+        while self.count < end {
+            if of_facts.as_ref().is_none_or(|set| set.contains(self.count))
+                && let Some(offset) = tail.offset(self.count)
+            {
+                each_hash_at(tail.segment(), offset.into(), definition, |hash| self.add(hash))?;
+            }
+            self.count += 1;
+        }
+        Ok(())
+    }
+}
+
+impl Tail {
+    /// Extends a declared index by the tail's last events, which are not written yet and begin at the position
+    /// `written`. `unwritten` returns the fact and the record of each, after skipping some.
+    pub(crate) fn index_unwritten<'r, I: Iterator<Item = (&'r str, Record<'r>)>>(
+        &self,
+        definition: &IndexDefinition,
+        written: u64,
+        unwritten: impl FnOnce(usize) -> I,
+    ) {
+        let Some(written) = written.checked_sub(self.base()) else { return };
+        let Some(mut values) = lock(&self.values) else { return };
+        let index = values.entry(definition.key).or_default();
+        // After an error, the events that are left out remain candidates of every lookup.
+        if index.read_up_to(written as u32, self, definition).is_ok() {
+            for (fact, record) in unwritten((index.count - written as u32) as usize) {
+                if definition.facts.is_empty() || definition.has_fact(fact) {
+                    definition.each_hash(&record, |hash| index.add(hash));
+                }
+                index.count += 1;
+            }
+        }
+    }
+}
+
 /// Writes the value files that are missing, in the background.
 pub(crate) trait IndexBuilder: Send + Sync + Debug {
     fn wake(&self);
@@ -104,7 +152,7 @@ pub struct IndexStatus {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Narrowing<'a> {
     pub(crate) indexes: &'a DeclaredIndexes,
-    /// Events from this position on may still be rolled back, so they are not indexed.
+    /// Events from this position on may not be written yet, so only the writer can index them.
     pub(crate) watermark: u64,
 }
 
@@ -146,23 +194,9 @@ impl Narrowing<'_> {
     ) -> Option<LocalList> {
         let published = self.watermark.saturating_sub(tail.base()).min(range.end.into()) as u32;
         let mut values = lock(&tail.values)?;
-        let TailValueIndex { count, events } = values.entry(definition.key).or_default();
-        let facts = (*count < published).then(|| definition.fact_patterns()).flatten();
-        let of_facts = facts.map(|facts| tail.with(&Criterion::Fact(&facts)));
-        for local in *count..published {
-            if of_facts.as_ref().is_none_or(|set| set.contains(local))
-                && let Some(offset) = tail.offset(local)
-            {
-                let add = |hash| {
-                    let locals = events.entry(hash).or_default();
-                    if locals.last() != Some(&local) {
-                        locals.push(local);
-                    }
-                };
-                each_hash_at(tail.segment(), offset.into(), definition, add).ok()?;
-            }
-            *count = local + 1;
-        }
+        let index = values.entry(definition.key).or_default();
+        index.read_up_to(published, tail, definition).ok()?;
+        let TailValueIndex { count, events } = index;
         let listed = hashes.iter().filter_map(|hash| events.get(hash)).flat_map(|locals| {
             let before = locals.partition_point(|local| *local < range.start);
             locals.iter().skip(before).take_while(|local| **local < range.end)
