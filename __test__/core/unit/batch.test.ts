@@ -229,6 +229,15 @@ describe('strings', () => {
     expect(asked.length).toBe(2)
   })
 
+  test('stay while the cache grows', () => {
+    const { read, asked } = cache()
+    const keys = Array.from({ length: 2000 }, (_, i) => 4096 + i * 20)
+    for (let round = 0; round < 2; round++) {
+      expect(keys.filter((key) => read(SERIAL, key) !== `${key}`)).toEqual([])
+    }
+    expect(asked.length).toBe(keys.length)
+  })
+
   test('displace one another, and long ones are not kept', { tags: 'slow' }, () => {
     const { read, asked } = cache()
     const keys = Array.from({ length: 200_000 }, (_, i) => i + 1)

@@ -42,6 +42,7 @@ mod proofs;
 mod read;
 pub mod repair;
 pub mod restriction;
+mod retained;
 mod revocable;
 #[cfg(feature = "faults")]
 pub mod simulation;

@@ -34,6 +34,12 @@ const CHECK_FILES_READS = 16
 /** The size of the buffer for inline results. An inline read fills at most half of it. */
 export const INLINE_RESULT_BYTES = 128 << 10
 
+/** The size of a session's first slab. A store that lives for one test needs no more. */
+const FIRST_SLAB_BYTES = 8 << 10
+
+/** All sessions share this, because a result is copied before the next read begins. */
+let answer: Uint8Array | undefined
+
 const doNothing = (): void => {}
 
 export class Session {
@@ -65,7 +71,6 @@ export class Session {
   #linkSource: NativeSource | undefined
   readonly #holders = new Set<Weak<FileHolder>>()
   readonly #timer: NodeJS.Timeout | undefined
-  #answer: Uint8Array | undefined
   /** The buffer that inline results are copied into, and the number of its bytes in use. */
   #slab: Uint8Array | undefined
   #usedBytes = 0
@@ -274,18 +279,19 @@ export class Session {
 
   /** The buffer into which the engine writes inline results. */
   get answer(): Uint8Array {
-    this.#answer ??= new Uint8Array(INLINE_RESULT_BYTES)
-    return this.#answer
+    answer ??= new Uint8Array(INLINE_RESULT_BYTES)
+    return answer
   }
 
   /**
    * Copies an inline result into a slab, so that it outlives the next read. A slab holds several results, and any
-   * result fits in one.
+   * result fits in one of full size.
    */
   copyInlineResult(length: number): Uint8Array {
     // A slab whose memory was detached has no length, so it is replaced here too.
     if (this.#slab === undefined || this.#usedBytes + length > this.#slab.length) {
-      this.#slab = lendSlab()
+      const isFirst = this.#slab === undefined && length <= FIRST_SLAB_BYTES
+      this.#slab = isFirst ? new Uint8Array(FIRST_SLAB_BYTES) : lendSlab()
       this.#usedBytes = 0
     }
     const bytes = this.#slab.subarray(this.#usedBytes, this.#usedBytes + length)
@@ -309,7 +315,6 @@ export class Session {
     clearInterval(this.#timer)
     this.#source = undefined
     this.#linkSource = undefined
-    this.#answer = undefined
     this.#slab = undefined
     this.#points = undefined
     const waiting = [...this.#waiting]

@@ -103,32 +103,58 @@ fn not_found() -> io::Error {
     io::Error::from_raw_os_error(2)
 }
 
+/// A file that grows beyond this gets memory for its whole length, so that it is not copied again.
+const SMALL_FILE_BYTES: usize = 1 << 20;
+
 /// A file in memory.
 #[derive(Debug, Default)]
 struct MemoryFile {
-    bytes: RwLock<Vec<u8>>,
+    contents: RwLock<Contents>,
     locked: AtomicBool,
+}
+
+/// The bytes of a file. Zeros at its end take no memory, so preallocating a segment costs nothing.
+#[derive(Debug, Default)]
+struct Contents {
+    /// The start of the file. All later bytes are zero.
+    stored: Vec<u8>,
+    length: usize,
+}
+
+fn are_zeros(bytes: &[u8]) -> bool {
+    bytes.chunks(256).all(|chunk| chunk.iter().fold(0, |any, byte| any | byte) == 0)
 }
 
 impl File for MemoryFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let bytes = self.bytes.read();
-        let source = usize::try_from(offset).ok().and_then(|at| bytes.get(at..)).unwrap_or(&[]);
-        let n = source.len().min(buffer.len());
-        if let (Some(to), Some(from)) = (buffer.get_mut(..n), source.get(..n)) {
-            to.copy_from_slice(from);
+        let Contents { stored, length } = &*self.contents.read();
+        let at = usize::try_from(offset).unwrap_or(usize::MAX);
+        let n = length.saturating_sub(at).min(buffer.len());
+        let source = stored.get(at..stored.len().min(at + n)).unwrap_or_default();
+        let target = buffer.get_mut(..n).unwrap_or_default();
+        if let Some((copied, zeros)) = target.split_at_mut_checked(source.len()) {
+            copied.copy_from_slice(source);
+            zeros.fill(0);
         }
         Ok(n)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let end = offset as usize + bytes.len();
-        if self.bytes.read().len() < end {
-            self.allocate(end as u64)?;
+        let Contents { stored, length } = &mut *self.contents.write();
+        let (start, end) = (offset as usize, offset as usize + bytes.len());
+        *length = end.max(*length);
+        if start >= stored.len() && are_zeros(bytes) {
+            return Ok(());
         }
-        if let Some(target) = self.bytes.write().get_mut(offset as usize..end) {
-            target.copy_from_slice(bytes);
+        if end > SMALL_FILE_BYTES.max(stored.capacity()) {
+            stored.reserve(*length - stored.len());
         }
+        stored.resize(start.max(stored.len()), 0);
+        let (inside, beyond) = bytes.split_at(bytes.len().min(stored.len() - start));
+        if let Some(target) = stored.get_mut(start..start + inside.len()) {
+            target.copy_from_slice(inside);
+        }
+        stored.extend_from_slice(beyond);
         Ok(())
     }
 
@@ -141,30 +167,25 @@ impl File for MemoryFile {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.bytes.read().len() as u64)
+        Ok(self.contents.read().length as u64)
     }
 
     fn allocate(&self, length: u64) -> io::Result<()> {
-        let mut bytes = self.bytes.write();
-        if (bytes.len() as u64) < length {
-            // A fresh zeroed allocation takes no memory until it is touched. Growing in place would
-            // touch all of it.
-            let mut grown = vec![0; length as usize];
-            if let Some(start) = grown.get_mut(..bytes.len()) {
-                start.copy_from_slice(&bytes);
-            }
-            *bytes = grown;
-        }
+        let mut contents = self.contents.write();
+        contents.length = contents.length.max(length as usize);
         Ok(())
     }
 
     fn release(&self, range: Range<u64>) -> io::Result<()> {
-        let mut bytes = self.bytes.write();
-        if range.end >= bytes.len() as u64 {
-            bytes.truncate(range.start as usize);
-            bytes.shrink_to_fit();
-        } else if let Some(released) = bytes.get_mut(range.start as usize..range.end as usize) {
-            released.fill(0);
+        let Contents { stored, length } = &mut *self.contents.write();
+        let start = range.start as usize;
+        if range.end >= *length as u64 {
+            *length = start.min(*length);
+            stored.truncate(start);
+            stored.shrink_to_fit();
+        } else {
+            let end = stored.len().min(range.end as usize);
+            stored.get_mut(start..end).unwrap_or_default().fill(0);
         }
         Ok(())
     }
@@ -219,5 +240,51 @@ impl File for LockedFile {
 
     fn map(&self) -> io::Result<Option<Map>> {
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(crate::seeded::cases(256))]
+
+        #[test]
+        fn a_file_reads_like_a_plain_list_of_bytes(
+            steps in proptest::collection::vec((0..4_u8, 0..200_usize, 0..60_usize, 0..3_u8), 1..30),
+        ) {
+            let (file, mut model) = (MemoryFile::default(), Vec::new());
+            for (kind, start, length, byte) in steps {
+                let end = start + length;
+                match kind {
+                    0 => {
+                        file.allocate(end as u64).unwrap();
+                        model.resize(end.max(model.len()), 0);
+                    }
+                    1 => {
+                        file.release(start as u64..end as u64).unwrap();
+                        if end >= model.len() {
+                            model.truncate(start);
+                        } else {
+                            model[start..end].fill(0);
+                        }
+                    }
+                    _ => {
+                        file.write_at(&vec![byte; length], start as u64).unwrap();
+                        model.resize(end.max(model.len()), 0);
+                        model[start..end].fill(byte);
+                    }
+                }
+                prop_assert_eq!(file.length().unwrap(), model.len() as u64);
+                for at in [0, start, end] {
+                    let mut buffer = [9; 300];
+                    let read = file.read_at(&mut buffer, at as u64).unwrap();
+                    prop_assert_eq!(&buffer[..read], model.get(at..).unwrap_or_default());
+                }
+            }
+        }
     }
 }

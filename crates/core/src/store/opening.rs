@@ -44,7 +44,10 @@ impl Store {
 
     /// Makes a store in memory that takes its time from a given host.
     pub fn memory_on(host: Arc<dyn Host>, options: StoreOptions) -> Result<Self> {
-        Self::open_with(Arc::new(MemoryFs::default()), host, PathBuf::from("/memory"), options)
+        let fs = Arc::new(MemoryFs::default());
+        let mut store = Self::open_with(fs, host, PathBuf::from("/memory"), options)?;
+        store.is_in_memory = true;
+        Ok(store)
     }
 
     /// Opens a store through a given file system and host.
@@ -74,6 +77,7 @@ impl Store {
             compacting: CompactionLock::default(),
             state: Arc::default(),
             tree: Tree::default(),
+            is_in_memory: false,
         };
         // The conditions of the first append need the indexes. A store without any leaves its state log closed.
         if !store.follows() && store.raw.has_value_files() {
