@@ -1,7 +1,9 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { clock, type Filter, type QueryOptions, type Store } from '../../index.js'
+import { overwrite } from '../helpers/damage.js'
+import { SMALL_SEGMENTS } from '../helpers/indexes.js'
 import { refusedArgument } from '../helpers/refusals.js'
-import { onEachBackend, positions } from '../helpers/stores.js'
+import { onEachBackend, openStore, positions, temporaryFolder } from '../helpers/stores.js'
 
 const at = (ms: number) => clock.fromMs(ms)
 
@@ -171,4 +173,21 @@ onEachBackend((make) => {
       )
     })
   })
+})
+
+test("the first events of a prefix are found beside another entity's damaged event", async () => {
+  const folder = temporaryFolder()
+  const first = await openStore(folder, SMALL_SEGMENTS)
+  await first.append({ entity: 'user:1', fact: 'created', payload: 'this will be damaged' })
+  for (let start = 0; start < 20_000; start += 1000) {
+    await first.append(
+      Array.from({ length: 1000 }, (_, nth) => ({ entity: `cart:${start + nth}`, fact: 'opened' })),
+    )
+  }
+  await first.close()
+  overwrite(folder, 'this will be damaged')
+  const store = await openStore(folder, SMALL_SEGMENTS)
+  const carts = store.query({ entity: { prefix: 'cart:' } }).limit(3)
+  expect(positions(await carts.toArray())).toEqual([1, 2, 3])
+  await expect(store.stream('user:1').toArray()).rejects.toMatchObject({ code: 'ERR_CORRUPT' })
 })

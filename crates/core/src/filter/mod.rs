@@ -202,20 +202,27 @@ impl Filter {
         self.payload.is_some() || self.metadata.is_some() || self.id.is_some()
     }
 
+    /// Whether names and tags alone decide which events match.
+    pub(crate) fn has_only_names(&self) -> bool {
+        self.clock.is_none() && !self.reads_content()
+    }
+
     /// The tags that the filter names.
     pub(crate) fn tags(&self) -> impl Iterator<Item = &String> {
         self.tags_any.iter().chain(&self.tags_all).flatten()
     }
 
     /// Number of exact names and tags in the filter. `None` if it has a pattern that can match more than one
-    /// name.
-    pub(crate) fn exact_strings(&self) -> Option<usize> {
-        let exact = |pattern: &Pattern| matches!(pattern, Pattern::Exact(_));
-        let patterns: Vec<&Pattern> =
-            self.entities().chain(self.scopes()).chain(self.fact.as_deref()).flatten().collect();
-        let strings = [&self.tags_any, &self.tags_all];
-        let named: usize = strings.into_iter().flatten().map(Vec::len).sum();
-        patterns.iter().all(|pattern| exact(pattern)).then_some(patterns.len() + named)
+    /// name. With `counts_prefixes`, a prefix of entities counts as one name.
+    pub(crate) fn exact_strings(&self, counts_prefixes: bool) -> Option<usize> {
+        let is_counted = |pattern: &Pattern| match pattern {
+            Pattern::Prefix(_) => counts_prefixes && self.overreaching().is_none(),
+            _ => pattern.is_exact(),
+        };
+        let entities = || self.entities().flatten();
+        let others = || self.scopes().chain(self.fact.as_deref()).flatten();
+        (entities().all(is_counted) && others().all(Pattern::is_exact))
+            .then(|| entities().count() + others().count() + self.tags().count())
     }
 
     /// Number of tags and exact entity names in the filter. `None` if it has neither.

@@ -379,6 +379,11 @@ impl IndexFile {
         Ok(found)
     }
 
+    /// See [`super::Part::wildcard_cost`].
+    pub(super) fn wildcard_cost(&self, pattern: &Pattern) -> Result<usize> {
+        self.table(|sections| &sections.entities)?.bytes_with_prefix(pattern.prefix().as_bytes())
+    }
+
     /// The events of the entities that match the patterns. Long lists are read in place.
     fn with_entities(&self, patterns: &[Pattern]) -> Result<AnyOf<'_>> {
         let (mut any, mut few) = (AnyOf::default(), RoaringBitmap::new());

@@ -49,23 +49,30 @@ impl Set<'_> {
     fn count(&self, chunk: u16, among: &RangeInclusive<u32>) -> u64 {
         match self {
             Self::StoredBitmap(stored) => stored.count(chunk),
-            Self::Locals(locals) => locals.of_chunk(chunk).len() as u64,
+            Self::Locals(locals) => locals.within(among).len() as u64,
             Self::InMemory(set) => set.range_cardinality(among.clone()),
         }
     }
 
-    /// Sets the bits of the chunk's events in the set.
-    fn put(&self, chunk: u16, words: &mut ChunkBits) {
+    /// Sets the bits of the set's events in `among`, a range within the chunk. Other bits of the
+    /// first and the last word may be set too.
+    fn put(&self, chunk: u16, among: &RangeInclusive<u32>, words: &mut ChunkBits) {
         match self {
-            Self::StoredBitmap(stored) => stored.put(chunk, words),
-            Self::Locals(locals) => locals.put(chunk, words),
+            Self::StoredBitmap(stored) => stored.put(chunk, among, words),
+            Self::Locals(locals) => locals.put(among, words),
             Self::InMemory(set) => {
-                for local in set.range(locals(chunk)) {
+                for local in set.range(among.clone()) {
                     put_bit(words, local as u16);
                 }
             }
         }
     }
+}
+
+/// The words of a chunk that have the bits of a range within it.
+pub(super) fn words_of(among: &RangeInclusive<u32>) -> Range<usize> {
+    let word = |local: u32| usize::from(local as u16 >> 6);
+    word(*among.start())..word(*among.end()) + 1
 }
 
 /// Sets the bit of an event.
@@ -113,8 +120,16 @@ impl<'a> AnyOf<'a> {
         self.sets.iter().map(|set| set.count(chunk, among)).sum()
     }
 
-    fn put(&self, chunk: u16, words: &mut ChunkBits) {
-        self.sets.iter().for_each(|set| set.put(chunk, words));
+    /// Replaces the words for `among` with the bits of the events there, and returns those words.
+    fn bits<'w>(
+        &self,
+        chunk: u16,
+        among: &RangeInclusive<u32>,
+        words: &'w mut ChunkBits,
+    ) -> &'w mut [u64] {
+        words.get_mut(words_of(among)).unwrap_or_default().fill(0);
+        self.sets.iter().for_each(|set| set.put(chunk, among, words));
+        words.get_mut(words_of(among)).unwrap_or_default()
     }
 }
 
@@ -125,12 +140,12 @@ impl From<RoaringBitmap> for AnyOf<'_> {
     }
 }
 
-/// Intersects the coordinates within `range`, one chunk at a time. Calls `each` with the chunk's
-/// first local number and the resulting bits.
+/// Intersects the coordinates within `range`, one chunk at a time. Calls `each` with the
+/// resulting bits, and the local number of the first bit. The work is proportional to the range.
 pub(super) fn intersect(
     coordinates: &[AnyOf<'_>],
     range: Range<u32>,
-    mut each: impl FnMut(u32, &ChunkBits),
+    mut each: impl FnMut(u32, &[u64]),
 ) {
     let Some(last) = range.end.checked_sub(1).filter(|last| *last >= range.start) else { return };
     let (mut all, mut other) = ([0; WORDS], [0; WORDS]);
@@ -143,34 +158,26 @@ pub(super) fn intersect(
             .collect();
         rarest_first.sort_unstable_by_key(|(count, _)| *count);
         let mut rest = rarest_first.into_iter();
-        match rest.next() {
+        let all = match rest.next() {
             Some((0, _)) => continue,
-            Some((_, rarest)) => {
-                all.fill(0);
-                rarest.put(chunk, &mut all);
+            Some((_, rarest)) => rarest.bits(chunk, &among, &mut all),
+            None => {
+                let all = all.get_mut(words_of(&among)).unwrap_or_default();
+                all.fill(u64::MAX);
+                all
             }
-            None => all.fill(u64::MAX),
-        }
+        };
         for (_, coordinate) in rest {
-            other.fill(0);
-            coordinate.put(chunk, &mut other);
-            all.iter_mut().zip(&other).for_each(|(word, other)| *word &= other);
+            let other = coordinate.bits(chunk, &among, &mut other);
+            all.iter_mut().zip(&*other).for_each(|(word, other)| *word &= other);
         }
-        cut(&mut all, among.start() - first..=among.end() - first);
-        each(first, &all);
-    }
-}
-
-/// Clears the bits outside of a range.
-fn cut(words: &mut ChunkBits, range: RangeInclusive<u32>) {
-    let (start, end) = (*range.start() as usize, *range.end() as usize);
-    words.iter_mut().take(start / 64).for_each(|word| *word = 0);
-    words.iter_mut().skip(end / 64 + 1).for_each(|word| *word = 0);
-    if let Some(word) = words.get_mut(start / 64) {
-        *word &= u64::MAX << (start % 64);
-    }
-    if let Some(word) = words.get_mut(end / 64) {
-        *word &= u64::MAX >> (63 - end % 64);
+        if let Some(word) = all.first_mut() {
+            *word &= u64::MAX << (among.start() % 64);
+        }
+        if let Some(word) = all.last_mut() {
+            *word &= u64::MAX >> (63 - among.end() % 64);
+        }
+        each(among.start() / 64 * 64, all);
     }
 }
 
@@ -184,7 +191,7 @@ pub(super) fn intersection(coordinates: &[AnyOf<'_>], range: Range<u32>) -> Roar
     }
     let mut hits = RoaringBitmap::new();
     intersect(coordinates, range, |first, words| {
-        let bytes = words.map(u64::to_le_bytes);
+        let bytes: Vec<_> = words.iter().map(|word| word.to_le_bytes()).collect();
         hits |= RoaringBitmap::from_lsb0_bytes(first, bytes.as_flattened());
     });
     hits

@@ -23,6 +23,7 @@ mod sorter;
 mod table;
 mod tail;
 mod tiers;
+mod unsearched;
 mod versions;
 mod write;
 mod zones;
@@ -60,6 +61,7 @@ pub use names::Coordinate;
 pub(crate) use names::{CountedEvents, CountedName, NamePage};
 pub(crate) use tail::{EventKeys, NameNumbers, Tail, keys_of};
 pub(crate) use tiers::first_to_merge;
+pub(crate) use unsearched::Unsearched;
 pub(crate) use versions::Versions;
 pub(crate) use zones::Zone;
 
@@ -71,6 +73,10 @@ pub(crate) const ZONE_EVENTS: u32 = 256;
 pub(crate) const RUN_MAX_EVENTS: u32 = 65_536;
 /// A tail becomes a run once it covers this many bytes of log.
 pub(crate) const RUN_MAX_BYTES: u64 = 8 << 20;
+/// The least number of events that a search with a limit examines first.
+const FIRST_RANGE: u32 = 64;
+/// The factor by which each further range of such a search is longer.
+const RANGE_GROWTH: u32 = 8;
 
 /// The index of a range of consecutive positions in one segment.
 #[derive(Debug, Clone)]
@@ -446,6 +452,37 @@ impl Part {
         }
         all.maybe -= &all.sure;
         Ok(all)
+    }
+
+    /// The cost of collecting the events of all entities that match the filters' wildcards, as the bytes of
+    /// an index file that take as long to read. `None` if they have no such wildcard.
+    pub(crate) fn wildcard_cost(&self, filters: &[Filter]) -> Result<Option<usize>> {
+        let mut sum = None;
+        let patterns = filters.iter().flat_map(Filter::entities).flatten();
+        for pattern in patterns.filter(|pattern| !pattern.is_exact()) {
+            *sum.get_or_insert(0) += answer!(self, part => part.wildcard_cost(pattern))?;
+        }
+        Ok(sum)
+    }
+
+    /// Takes ever longer ranges from `unsearched` until at least `wanted` of their events match the names
+    /// in any of the filters, and returns those events. It disregards holes.
+    pub(crate) fn first_by_names(
+        &self,
+        filters: &[Filter],
+        unsearched: &mut Unsearched,
+        wanted: u32,
+    ) -> Result<RoaringBitmap> {
+        let names = self.by_names(filters, None)?;
+        let takes_any = names.any_of.iter().any(Vec::is_empty);
+        let purged = if takes_any { self.purged()? } else { RoaringBitmap::new() };
+        let mut length = if names.is_empty() { u32::MAX } else { wanted.max(FIRST_RANGE) };
+        let mut found = RoaringBitmap::new();
+        while found.len() < wanted.into() && !unsearched.is_empty() {
+            found |= names.within(&unsearched.take(length)) - &purged;
+            length = length.saturating_mul(RANGE_GROWTH);
+        }
+        Ok(found)
     }
 
     /// The candidates of a filter in order, without regard to its clock. `None` if no declared index serves it.

@@ -1,10 +1,10 @@
 //! Sets of a part's local numbers in a file. A small set is a list, a large one a bitmap.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use roaring::RoaringBitmap;
 
-use super::intersect::{ChunkBits, Set, put_bit};
+use super::intersect::{ChunkBits, Set, put_bit, words_of};
 use crate::codec::{Reader, put_varint, u16_at, u32_at, u64_at};
 
 /// Sets with at most this many numbers are stored as lists.
@@ -179,16 +179,22 @@ impl StoredBitmap<'_> {
         }
     }
 
-    /// Sets the bits of the chunk's events in the set.
-    pub(super) fn put(&self, chunk: u16, words: &mut ChunkBits) {
+    /// Sets the bits of the set's events in `among`, a range within the chunk, or in its words.
+    pub(super) fn put(&self, chunk: u16, among: &RangeInclusive<u32>, words: &mut ChunkBits) {
         match self.find(chunk).map(|nth| self.container(nth)) {
-            // Using `Locals` here would make counting a third slower, because of its searches and
-            // variable width.
+            // Using `Locals` here would make counting a third slower, because of its variable width.
             Some(Container::List(list)) => {
-                list.as_chunks::<2>().0.iter().for_each(|value| put_bit(words, u16_at(value, 0)));
+                let values = list.as_chunks::<2>().0;
+                let start = values.partition_point(|one| u16_at(one, 0) < *among.start() as u16);
+                let end = values.partition_point(|one| u16_at(one, 0) <= *among.end() as u16);
+                for value in values.get(start..end).unwrap_or_default() {
+                    put_bit(words, u16_at(value, 0));
+                }
             }
             Some(Container::Bits(bits)) => {
-                for (word, bits) in words.iter_mut().zip(bits.as_chunks::<8>().0) {
+                let bits = bits.as_chunks::<8>().0.get(words_of(among)).unwrap_or_default();
+                let words = words.get_mut(words_of(among)).unwrap_or_default();
+                for (word, bits) in words.iter_mut().zip(bits) {
                     *word |= u64_at(bits, 0);
                 }
             }
@@ -249,16 +255,15 @@ impl<'a> Locals<'a> {
         nth < self.len() && self.at(nth) == local
     }
 
-    /// The index range of the numbers in a chunk.
-    pub(super) fn of_chunk(&self, chunk: u16) -> Range<usize> {
-        let first = u32::from(chunk) << 16;
-        let end = first.checked_add(1 << 16).map_or(self.len(), |next| self.first_from(next));
-        self.first_from(first)..end
+    /// The index range of the numbers in `among`.
+    pub(super) fn within(&self, among: &RangeInclusive<u32>) -> Range<usize> {
+        let end = among.end().checked_add(1).map_or(self.len(), |next| self.first_from(next));
+        self.first_from(*among.start())..end
     }
 
-    /// Sets the bits of the chunk's events in the set.
-    pub(super) fn put(&self, chunk: u16, words: &mut ChunkBits) {
-        self.of_chunk(chunk).for_each(|nth| put_bit(words, self.at(nth) as u16));
+    /// Sets the bits of the set's events in `among`, a range within a chunk.
+    pub(super) fn put(&self, among: &RangeInclusive<u32>, words: &mut ChunkBits) {
+        self.within(among).for_each(|nth| put_bit(words, self.at(nth) as u16));
     }
 }
 
@@ -286,7 +291,7 @@ mod tests {
         fn stored_sets_intersect_like_those_in_memory(
             coordinates in proptest::collection::vec(
                 proptest::collection::vec((numbers(), 0..3_u8), 1..4), 0..4),
-            (start, length) in (0_u32..320_000, 0_u32..320_000),
+            (start, length) in (0_u32..320_000, prop_oneof![0_u32..200, 0_u32..320_000]),
         ) {
             let range = start..start + length;
             let mut wanted = RoaringBitmap::new();

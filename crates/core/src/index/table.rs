@@ -49,8 +49,9 @@ impl<'a> Table<'a> {
         Self { blocks, ranges, store_id }
     }
 
-    /// Reads the entry at an offset, and returns the offset of the next one too.
-    fn entry(&self, at: usize) -> Result<(Entry<'a>, usize)> {
+    /// The range of the entry at an offset in the file's body, without its lengths, and the length of its name.
+    #[inline]
+    fn locate(&self, at: usize) -> Result<(Range<usize>, usize)> {
         let start = self.ranges.entries.start + at;
         let lengths = start..(start + LENGTHS_MAX).min(self.ranges.entries.end);
         let damaged = || self.blocks.damaged();
@@ -63,9 +64,23 @@ impl<'a> Table<'a> {
         if end > self.ranges.entries.end {
             return Err(damaged());
         }
-        let both = self.blocks.get(name..end)?;
-        let (name, value) = both.split_at_checked(name_length).ok_or_else(damaged)?;
-        Ok((Entry { name, value, at: at as u32 }, end - self.ranges.entries.start))
+        Ok((name..end, name_length))
+    }
+
+    /// Reads the entry at an offset, and returns the offset of the next one too.
+    fn entry(&self, at: usize) -> Result<(Entry<'a>, usize)> {
+        let (both, name_length) = self.locate(at)?;
+        let next = both.end - self.ranges.entries.start;
+        let parts = self.blocks.get(both)?.split_at_checked(name_length);
+        let (name, value) = parts.ok_or_else(|| self.blocks.damaged())?;
+        Ok((Entry { name, value, at: at as u32 }, next))
+    }
+
+    /// Like `entry`, but does not read the value, which may be long.
+    fn name(&self, at: usize) -> Result<(&'a [u8], usize)> {
+        let (both, name_length) = self.locate(at)?;
+        let name = self.blocks.get(both.start..both.start + name_length)?;
+        Ok((name, both.end - self.ranges.entries.start))
     }
 
     /// Reads an entry again by the offset in [`Entry::at`].
@@ -107,7 +122,7 @@ impl<'a> Table<'a> {
         let (mut low, mut high) = (0, self.ranges.restarts.len() / 4);
         while low < high {
             let middle = low.midpoint(high);
-            if self.entry(restart(middle)?)?.0.name < name {
+            if self.name(restart(middle)?)?.0 < name {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -115,13 +130,23 @@ impl<'a> Table<'a> {
         }
         let mut at = low.checked_sub(1).map_or(Ok(0), restart)?;
         while at < self.ranges.entries.len() {
-            let (entry, next) = self.entry(at)?;
-            if entry.name >= name {
+            let (own, next) = self.name(at)?;
+            if own >= name {
                 break;
             }
             at = next;
         }
         Ok(TableCursor { table: *self, at })
+    }
+
+    /// The bytes of all entries whose names have a prefix.
+    pub(super) fn bytes_with_prefix(&self, prefix: &[u8]) -> Result<usize> {
+        let start = self.from(prefix)?.at;
+        if start >= self.ranges.entries.len() || !self.name(start)?.0.starts_with(prefix) {
+            return Ok(0);
+        }
+        // UTF-8 has no such byte, so this name follows all that have the prefix.
+        Ok(self.from(&[prefix, &[u8::MAX]].concat())?.at.saturating_sub(start))
     }
 
     /// Returns a cursor at the first entry.

@@ -30,6 +30,11 @@ use crate::limits::CLOCK_MAX_BYTES;
 use crate::name_map::NameMap;
 use crate::segment::Segment;
 
+/// The most entities that an estimate of a wildcard's cost looks at.
+const SAMPLED_NAMES: usize = 32;
+/// The cost of adding an event to a set, where that of comparing a name is 1.
+const POSTING_COST: usize = 3;
+
 /// The names and numbers by which an event is indexed.
 #[derive(Debug)]
 pub(crate) struct EventKeys<'a> {
@@ -420,6 +425,18 @@ impl Tail {
 
     pub(crate) fn last_store_clock(&self) -> u64 {
         self.entries.read().last_store_clock
+    }
+
+    /// See [`super::Part::wildcard_cost`]. A tail's names are not sorted, so all are visited, and the
+    /// number of matching events is estimated from a sample.
+    pub(super) fn wildcard_cost(&self, pattern: &Pattern) -> usize {
+        let entries = self.entries.read();
+        let (entities, stride) = (&entries.entities, entries.entities.len() / SAMPLED_NAMES + 1);
+        let sample = (0..entities.len() as u32).step_by(stride);
+        let matching = sample.filter(|slot| entities.name(*slot).starts_with(pattern.prefix()));
+        let events: usize =
+            matching.filter_map(|slot| entities.get(slot)).map(|one| one.postings.len()).sum();
+        entities.len() + (events * stride).min(entries.offsets.len()) * POSTING_COST
     }
 
     /// The events that satisfy a criterion.

@@ -60,7 +60,8 @@ impl ReadPlan {
                 Self::Clock(Box::new(ClockOrder::new(spec, filters.clone(), view)?))
             }
             Subject::Query(filters) if !filters.is_empty() => {
-                Self::Search(Search::new(filters.clone(), positions, backwards, view))
+                let search = Search::new(filters.clone(), positions, backwards, view);
+                Self::Search(search.limited_to(spec.limit))
             }
             Subject::All | Subject::Query(_) => {
                 Self::Everything(Everything::new(positions, backwards))
@@ -174,6 +175,7 @@ impl ReadPlan {
     pub(super) fn touched(&self) -> u64 {
         match self {
             Self::Clock(order) => order.touched(),
+            Self::Search(search) => search.rejected(),
             _ => 0,
         }
     }

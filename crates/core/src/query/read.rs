@@ -271,7 +271,11 @@ impl Read {
             Subject::Positions(listed) => listed.len() as u64 <= SMALL_ANSWER,
             Subject::All => most.min(self.shared.watermark()) <= SMALL_ANSWER,
             Subject::Query(filters) => {
-                let strings = filters.iter().map(Filter::exact_strings).sum::<Option<usize>>();
+                // A search with a limit charges the cost of a prefix to the step before it incurs it.
+                let is_limited = self.spec.order == Order::Position
+                    && filters.iter().all(Filter::has_only_names);
+                let strings = filters.iter().map(|filter| filter.exact_strings(is_limited));
+                let strings = strings.sum::<Option<usize>>();
                 let narrow = strings.is_some_and(|strings| strings <= FEW_STRINGS);
                 // Other queries would need sorting.
                 let in_order = self.spec.order == Order::Position

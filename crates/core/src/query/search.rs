@@ -1,5 +1,6 @@
 //! Finds the events of a query, part by part. Each part is searched in the cheapest way, and only
-//! the candidates of the current part are in memory.
+//! the candidates of the current part are in memory. With a limit, a part is searched only as far as
+//! the limit needs.
 
 use std::ops::Range;
 
@@ -8,10 +9,11 @@ use roaring::bitmap;
 
 use super::hit::{Hit, count_by_indexes, gap_beside, local_range};
 use super::interrupt::Interrupt;
+use super::probe::Probe;
 use crate::error::Result;
 use crate::filter::{Filter, Pattern};
 use crate::fs::wait_policy;
-use crate::index::{EntityEntry, LOST, LocalList, Lookups, Part};
+use crate::index::{EntityEntry, LOST, LocalList, Lookups, Part, Unsearched};
 use crate::log::View;
 
 /// If the named entities have at most this many events in a part, those are checked one by one. Otherwise the
@@ -20,6 +22,10 @@ const FEW_EVENTS: u32 = 64;
 
 /// Parts whose declared indexes are prefetched together.
 const PREFETCHED_PARTS: usize = 16;
+
+/// The factor by which a search asks for more events if those for its limit were not enough, because some
+/// were hidden.
+const WANTED_GROWTH: u32 = 8;
 
 /// Finds the events that match any of the filters.
 pub(super) struct Search {
@@ -34,7 +40,13 @@ pub(super) struct Search {
     few: u32,
     /// The first position that readers do not see yet.
     watermark: u64,
+    /// The number of events to find at a time. Without it, all of a part are found at once.
+    wanted: Option<u32>,
     current: Option<(usize, PartHits)>,
+    /// The rest of the current part.
+    unsearched: Unsearched,
+    /// Number of records that probes have read in vain.
+    rejected: u64,
     used: SearchCounts,
 }
 
@@ -51,8 +63,8 @@ enum PartHits {
         hits: bitmap::IntoIter,
         maybe: RoaringBitmap,
     },
-    /// The events of named entities or indexed values. All have to be checked, unless the filter names
-    /// nothing but entities.
+    /// The events of named entities or indexed values, or those that a probe has found. `check` is set
+    /// unless they are known to match.
     Postings {
         hits: <LocalList as IntoIterator>::IntoIter,
         check: bool,
@@ -103,7 +115,10 @@ impl Search {
             backwards,
             few,
             watermark: view.end(),
+            wanted: None,
             current: None,
+            unsearched: Unsearched { range: 0..0, backwards },
+            rejected: 0,
             used,
         }
     }
@@ -112,6 +127,16 @@ impl Search {
     /// that only candidates that the indexes cannot decide need a record check.
     pub(super) fn of_writer(self, watermark: u64) -> Self {
         Self { few: 0, watermark, ..self }
+    }
+
+    /// Adapts the search for a read with a limit. That helps only if names decide which events match.
+    pub(super) fn limited_to(self, limit: Option<u64>) -> Self {
+        let limit = limit.filter(|_| self.filters.iter().all(Filter::has_only_names));
+        Self { wanted: limit.and_then(|limit| u32::try_from(limit.max(1)).ok()), ..self }
+    }
+
+    pub(super) fn rejected(&self) -> u64 {
+        self.rejected
     }
 
     pub(super) fn next(&mut self, view: &View, interrupt: &Interrupt) -> Result<Option<Hit>> {
@@ -127,6 +152,14 @@ impl Search {
                 return Ok(Some(Hit { check, ..hit }));
             }
             interrupt.check()?;
+            if let Some((part, _)) = self.current
+                && let Some(index) = view.parts().get(part).filter(|_| !self.unsearched.is_empty())
+            {
+                self.wanted = self.wanted.map(|wanted| wanted.saturating_mul(WANTED_GROWTH));
+                self.current = Some((part, self.search_on(view, index)?));
+                interrupt.pause_if_due()?;
+                continue;
+            }
             let part = if self.backwards { self.parts.next_back() } else { self.parts.next() };
             let Some(part) = part else { return Ok(None) };
             // Report a gap of lost events at the point where the read reaches it, in either direction.
@@ -180,6 +213,16 @@ impl Search {
             return Ok(PartHits::Postings { hits: hits.into_iter(), check });
         }
         self.used.bitmaps += 1;
+        self.unsearched.range = range;
+        self.search_on(view, part)
+    }
+
+    /// Finds the next candidates in the rest of a part.
+    fn search_on(&mut self, view: &View, part: &Part) -> Result<PartHits> {
+        if let Some(hits) = self.first_hits(view, part)? {
+            return Ok(hits);
+        }
+        let range = self.unsearched.take(u32::MAX);
         let narrowing = view.narrowing(self.watermark);
         if let [filter] = self.filters.as_slice()
             && filter.clock.is_none()
@@ -192,6 +235,30 @@ impl Search {
         let found = part.narrowed_candidates(&self.filters, range, narrowing)?;
         let hits = (&found.sure | &found.maybe).into_iter();
         Ok(PartHits::Bitmap { hits, maybe: found.maybe })
+    }
+
+    /// Finds about as many events as the limit asks for. Returns `None` if it is better to find all at once.
+    fn first_hits(&mut self, view: &View, part: &Part) -> Result<Option<PartHits>> {
+        let Some(wanted) = self.wanted else { return Ok(None) };
+        let cost = part.wildcard_cost(&self.filters)?;
+        let hits = match cost {
+            _ if !part.holes().is_empty() => None,
+            None => {
+                let hits = part.first_by_names(&self.filters, &mut self.unsearched, wanted)?;
+                Some(PartHits::Bitmap { hits: hits.into_iter(), maybe: RoaringBitmap::new() })
+            }
+            Some(cost) => {
+                let (filters, rejected) = (&self.filters, &mut self.rejected);
+                let mut probe = Probe { view, part, filters, rejected };
+                let hits = probe.run(&mut self.unsearched, wanted, cost);
+                hits.map(|hits| PartHits::Postings { hits: hits.into_iter(), check: false })
+            }
+        };
+        if hits.is_none() {
+            // Visiting the entities cannot be interrupted, so it is charged beforehand.
+            wait_policy::spend(cost.unwrap_or(0))?;
+        }
+        Ok(hits)
     }
 
     /// Number of matching events, if the indexes alone can answer.

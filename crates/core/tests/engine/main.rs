@@ -23,6 +23,7 @@ mod idempotency;
 mod identity;
 mod key_index;
 mod late_maintenance;
+mod limits;
 // Windows does not allow an open store to be moved or deleted.
 #[cfg(unix)]
 mod location;

@@ -200,10 +200,31 @@ fn a_query_that_could_go_through_much_of_an_index_is_not_begun_at_once() {
         now(&store.read(spec).unwrap()).unwrap().is_some()
     };
     let named = || Filter { fact: Some(vec!["f1".into()]), ..Filter::default() };
-    let pattern = Some(vec![Pattern::Prefix("e".to_owned())]);
+    let of = |pattern| Filter { entity: Some(vec![pattern]), ..named() };
     assert!((0..1000).any(|_| at_once(named(), Some(10))));
     assert!(!at_once(named(), None));
-    assert!(!at_once(Filter { entity: pattern, ..named() }, Some(10)));
+    assert!((0..1000).any(|_| at_once(of(Pattern::Prefix("e".to_owned())), Some(10))));
+    assert!(!at_once(of(Pattern::Prefix("e".to_owned())), None));
+    assert!(!at_once(of(Pattern::glob("*1").unwrap()), Some(10)));
+}
+
+#[test]
+fn a_prefix_whose_many_entities_have_to_be_visited_is_left_to_another_thread() {
+    let store = Store::memory(StoreOptions::default()).unwrap();
+    for (prefix, count) in [("old", 60_000), ("new", 5000)] {
+        let names: Vec<_> = (0..count).map(|nth| format!("{prefix}:{nth}")).collect();
+        for names in names.chunks(1000) {
+            let events: Vec<_> = names.iter().map(|name| event(name, "f", b"")).collect();
+            append(&store, &events).unwrap();
+        }
+    }
+    let newest = |prefixes: &[&str]| {
+        let entity = Some(prefixes.iter().map(|one| Pattern::Prefix((*one).into())).collect());
+        let plain = ReadSpec::new(Subject::Query(vec![Filter { entity, ..Filter::default() }]));
+        store.read(ReadSpec { backwards: true, limit: Some(20), ..plain }).unwrap()
+    };
+    assert_eq!(Batch::new(soon(&newest(&["new:"]))).events(&store.source()).unwrap().len(), 20);
+    assert_eq!(now(&newest(&["old:", "older:"])).unwrap(), None);
 }
 
 #[test]
