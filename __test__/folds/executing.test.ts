@@ -352,3 +352,18 @@ test('the receipt of a repeated command names no entity otherwise than callers d
   })
   expect((await over()).receipt?.versions).toEqual(new Map([['c', 0]]))
 })
+
+test('a state of several thousand objects is kept for the next command', async () => {
+  let applied = 0
+  const basket: Fold<object[]> = {
+    name: 'basket',
+    initial: () => [],
+    apply: (lines, { version }) =>
+      void lines.push({ version, nth: applied++, title: 'x'.repeat(100) }),
+  }
+  await store.append(Array.from({ length: 5000 }, () => ({ entity: 'a', ...event })))
+  await store.execute(basket, 'a', () => event)
+  applied = 0
+  for (let nth = 0; nth < 5; nth++) await store.execute(basket, 'a', () => event)
+  expect(applied).toBe(5)
+})

@@ -303,7 +303,7 @@ describe('a command whose decide changes a state that is no copy', () => {
     ...wallet,
     name: 'large',
     snapshotEvery: 1,
-    apply: ({ cents }) => ({ cents: cents + 1, large: 'x'.repeat(1 << 20) }),
+    apply: ({ cents }) => ({ cents: cents + 1, large: 'x'.repeat(1 << 21) }),
   }
 
   test.each<[string, Fold<Wallet>, unknown]>([

@@ -4,8 +4,10 @@ import { types } from 'node:util'
 import { isPlainDate } from '../core/codec/plain-date.js'
 import { flawOf, isBuiltIn, isPlain } from './serialising.js'
 
-/** The estimated size of the largest state that is copied. */
-const MAX_BYTES = 1 << 20
+/** The estimated size of the largest state that a command copies, and so can keep. */
+const MAX_BYTES = 4 << 20
+/** A load's copies need a further scan, so for a larger state they are slower than decoding its snapshot. */
+const MAX_BYTES_TO_FOLD = 1 << 20
 const MAX_DEPTH = 200
 /** The estimated sizes of an object without its members, and of one member. */
 const OBJECT_BYTES = 48
@@ -32,8 +34,8 @@ export interface Clone<S> {
  * Copies a state. Returns undefined if it is large, or has functions, class instances, or members that are not
  * enumerable. A getter is replaced by its value.
  */
-export function cloneState<S>(state: S): Clone<S> | undefined {
-  const cloner = new Cloner()
+export function cloneState<S>(state: S, maxBytes = MAX_BYTES): Clone<S> | undefined {
+  const cloner = new Cloner(maxBytes)
   try {
     const copy = cloner.clone(state, MAX_DEPTH) as S
     return { state: copy, bytes: cloner.bytes, slices: cloner.slices, isTree: cloner.isTree }
@@ -44,7 +46,7 @@ export function cloneState<S>(state: S): Clone<S> | undefined {
 
 /** Like `cloneState()`, for a copy to which events are applied. It is slower, because it also refuses getters. */
 export function cloneToFold<S>(state: S): Clone<S> | undefined {
-  const clone = cloneState(state)
+  const clone = cloneState(state, MAX_BYTES_TO_FOLD)
   return clone && flawOf(state, clone.bytes / MEMBER_BYTES) === undefined ? clone : undefined
 }
 
@@ -81,10 +83,15 @@ class Cloner {
   #mapped: Map<object, object> | undefined
   #buffers: Set<ArrayBufferLike> | undefined
   #isInConstant = false
+  readonly #maxBytes: number
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes
+  }
 
   clone(value: unknown, depth: number): unknown {
     this.#count(value)
-    if (this.bytes > MAX_BYTES || depth === 0 || typeof value === 'function') throw REFUSED
+    if (this.bytes > this.#maxBytes || depth === 0 || typeof value === 'function') throw REFUSED
     if (typeof value !== 'object' || value === null) return value
     const at = this.#listed.indexOf(value)
     const known = at < 0 ? this.#mapped?.get(value) : this.#listed[at + 1]
@@ -140,7 +147,7 @@ class Cloner {
         copy[key] = this.clone(member, depth)
       else this.#count(member)
     }
-    if (hidden !== 0 || this.bytes > MAX_BYTES) throw REFUSED
+    if (hidden !== 0 || this.bytes > this.#maxBytes) throw REFUSED
     return copy
   }
 
@@ -165,7 +172,7 @@ class Cloner {
       this.#buffers ??= new Set()
       if (!this.#buffers.has(buffer)) this.bytes += buffer.byteLength
       this.#buffers.add(buffer)
-      if (this.bytes > MAX_BYTES) throw REFUSED
+      if (this.bytes > this.#maxBytes) throw REFUSED
       return this.#remember(value, Uint8Array.prototype.slice.call(value))
     }
     if (isPlainDate(value)) return this.#remember(value, new Date(value.getTime()))
