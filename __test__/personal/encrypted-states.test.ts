@@ -1,6 +1,6 @@
 // States of folds and read models that are made of encrypted events.
 
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { Fold, Store } from '../../index.js'
 import { contextOf } from '../../src/store.js'
 import { filesWith } from '../cluster/nodes.js'
@@ -238,4 +238,46 @@ test('a projection has each event once, however appends and erasures overlap', {
     await erasing
   }
   expect(await view.upTo()).toEqual(expected)
+})
+
+describe('the state that a command keeps', () => {
+  const rarelySaved = { ...names, snapshotEvery: 1000 }
+  const add = (store: Store, subject: string, name: string, fold = rarelySaved) =>
+    store.execute(fold, 'e', () => secretOf(subject, name))
+  const seenBy = async (store: Store) => (await store.execute(rarelySaved, 'e', () => {})).state
+
+  testOfWriter('needs each event only once, until one of its subjects is erased', async () => {
+    const { store } = await encryptingStore()
+    await store.execute(rarelySaved, 'e', () => ({ fact: 'f', payload: 'plain' }))
+    for (const { encrypt, payload } of PEOPLE) await add(store, encrypt.subject, payload as string)
+    expect(await counted(() => seenBy(store))).toEqual([['plain', ...ALL], 0])
+    await store.erase('a')
+    expect(await counted(() => seenBy(store))).toEqual([['plain', ...WITHOUT_A], 4])
+    await store.erase('b')
+    expect(await seenBy(store)).toEqual(['plain', undefined, undefined, undefined])
+  })
+
+  test('is dropped if a subject is erased while the command has it', async () => {
+    const { store } = await encryptingStore()
+    await add(store, 'a', 'Lovelace')
+    await store.execute(rarelySaved, 'e', async () => {
+      await store.erase('a')
+      return secretOf('b', 'Hopper')
+    })
+    expect(await seenBy(store)).toEqual([undefined, 'Hopper'])
+  })
+
+  test('is saved only encrypted, although it has begun as a plain one', async () => {
+    const { store, open, path } = await encryptingStore()
+    await store.execute(names, 'e', () => ({ fact: 'f', payload: 'plain' }))
+    for (const { encrypt, payload } of PEOPLE)
+      await add(store, encrypt.subject, payload as string, names as typeof rarelySaved)
+    await store.close()
+    expect(ALL.flatMap((name) => filesWith(path, name))).toEqual([])
+    const second = await open()
+    const stateOf = () => WAYS['an entity'](second)
+    expect(await counted(stateOf)).toEqual([['plain', ...ALL], 0])
+    await second.erase('a')
+    expect(await stateOf()).toEqual(['plain', ...WITHOUT_A])
+  })
 })

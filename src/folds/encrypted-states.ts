@@ -2,6 +2,7 @@
 // subjects, so erasing any one subject makes the state unreadable. Such a state is saved under a separate name, beside
 // the plain state that retention rules rely on.
 import { hkdfSync } from 'node:crypto'
+import type { Session } from '../core/read/session.js'
 import { KEY_BYTES } from '../files/secrets.js'
 import { decryptBytes, encryptBytes, joined } from '../personal/codec/cipher.js'
 import type { DataKey, DataKeys } from '../personal/codec/envelope.js'
@@ -26,6 +27,14 @@ export function withKeysOf(events: readonly RecordedEvent[], before: StateKeys):
     keys.add(key)
   }
   return keys
+}
+
+/** Attaches their data keys to events that were read without a cursor. Returns false if that needs the vault. */
+export function attachKeysNow({ hook }: Session, events: readonly RecordedEvent[]): boolean {
+  const attaching = hook?.hasKeys ? hook.attachKeys(events) : undefined
+  // The caller falls back to a cursor, which reports the error.
+  attaching?.catch(() => {})
+  return attaching === undefined
 }
 
 export function hasErased(keys: Iterable<DataKey> | undefined): boolean {

@@ -120,9 +120,9 @@ export function saveIfDue<S, E extends EventType>(
   recent: RecentState<S>,
 ): void {
   const { key, keys, stamp, position: dependsOn } = recent
-  // If events were deleted meanwhile, the state must not bring them back into the files. If some expired, it may lack
+  // If events were deleted or erased meanwhile, the state must not bring them back into the files. If some expired, it may lack
   // them.
-  if (!isDue(fold, recent.unsaved) || !isUndisturbed(context, stamp)) return
+  if (!isDue(fold, recent.unsaved) || !isUndisturbed(context, stamp) || hasErased(keys)) return
   recent.unsaved = 0
   recent.events = Number.POSITIVE_INFINITY
   if (!context.access.maySaveState || context.info.readOnly) return

@@ -74,11 +74,12 @@ export class EventSizes {
 }
 
 export interface RecentState<S = unknown> extends Pick<SavedHead, 'revision' | 'madeBy' | 'facts'> {
-  readonly key: StateKey
+  /** It becomes the encrypted key once the state has a decrypted event. */
+  key: StateKey
   readonly filters: SavedHead['filters'] | undefined
   readonly stamp: Stamp
   /** The data keys with which the state's events were decrypted. */
-  readonly keys: readonly DataKey[] | undefined
+  keys: readonly DataKey[] | undefined
   state: S
   /**
    * The version or position up to which the state is complete. It is NaN while pending events are applied, and stays
@@ -131,7 +132,9 @@ export class RecentStates {
   set(state: RecentState, bytes: number): void {
     const { key } = state
     if (state.stamp.era !== this.era) return
-    if (bytes > GENERATION_BYTES) return void this.delete(key)
+    // A key may have been erased while a command had the state.
+    if (bytes > GENERATION_BYTES || state.keys?.some(({ isErased }) => isErased))
+      return void this.delete(key)
     const before = this.#young.get(key)
     this.#youngBytes += bytes + (before ? -before.bytes : ENTRY_BYTES + 2 * key.length)
     state.bytes = bytes

@@ -9,6 +9,7 @@
 import { unlessAborted } from '../../core/loop/abort.js'
 import { inOwnAsyncContext } from '../../core/loop/context.js'
 import { isThenable } from '../../core/loop/thenable.js'
+import { noteKeys } from '../../personal/read/key-use.js'
 import type { Basis } from './basis.js'
 import { eventsOfDecision } from './decision.js'
 import { DecisionAppend } from './decision-append.js'
@@ -124,7 +125,10 @@ export class CommandAttempt<S> {
 
   #callDecide(): unknown {
     const { decide, context } = this.#command
-    const { state, offset, members } = this.basis
+    const { state, offset, own, members } = this.basis
+    // A handler's error may quote a kept state, although nothing was decrypted for it.
+    noteKeys(own?.entry.keys)
+    if (members) for (const { basis } of members) noteKeys(basis.own?.entry.keys)
     const now = new Date(context.time.now())
     return inOwnAsyncContext(decide, state, members ? versionsOf(members) : offset, now)
   }

@@ -1,12 +1,15 @@
 // Finds the basis, which is the state on which a leader decides. It is a cached state that has been verified, a cached
 // state that a client guesses to be current (guesses.ts), or a loaded state.
 
+import { dataKeys } from '../../personal/hook.js'
+import { hasErased } from '../encrypted-states.js'
 import type { StateAtOffset } from '../input.js'
 import { recentOf } from '../keeping.js'
 import type { LoadedState } from '../load.js'
 import { loadNow } from '../load-now.js'
 import type { RecentState, Stamp } from '../recent-states.js'
 import { recentStates } from '../recent-states.js'
+import { encryptedKeyOf } from '../snapshots/saved-states.js'
 import { isSameStamp, stampNow, stampSince } from '../snapshots/stamps.js'
 import { isOwn } from '../trust.js'
 import { firstCopy, OwnState } from './own-state.js'
@@ -47,7 +50,12 @@ export function copyBasis<S>(own: OwnState<S>, offset: number, isGuess: boolean)
 export function findKept<S>({ context, fold, input }: StateRequest<S>): RecentState<S> | undefined {
   if (fold.name === undefined || input.entity === undefined || context.access.isLimited)
     return undefined
-  const kept = recentStates(context).get(input.stateKey(fold.name))
+  const key = input.stateKey(fold.name)
+  const encrypted = input.hasPlaintext ? recentStates(context).get(encryptedKeyOf(key)) : undefined
+  // An erasure removes a state from the cache, but the key cache learns of it only while it follows the vault.
+  if (encrypted && !(dataKeys(context.session)?.isFollowing && !hasErased(encrypted.keys)))
+    return undefined
+  const kept = encrypted ?? recentStates(context).get(key)
   return kept && isOwn(context, fold, input, kept) ? (kept as RecentState<S>) : undefined
 }
 
@@ -105,8 +113,9 @@ function basisAfterLoad<S>(
   const mayBeRepeat = options.idempotencyKey !== undefined && !isChecked
   const entry = recentOf(context, fold, input, loaded, isRetry || wasOutdated || mayBeRepeat)
   entry.isTree = clone.isTree
+  if (before !== undefined && before.key !== entry.key) recentStates(context).delete(before.key)
   const own = new OwnState(request, entry, false)
-  own.isUncacheable = loaded.isPartial || loaded.keys !== undefined
+  own.isUncacheable = loaded.isPartial
   if (before !== undefined || recentStates(context).admits()) own.admit()
   own.offer(clone)
   return { state: clone.state, offset, stamp, own, isGuess: false, isChecked }

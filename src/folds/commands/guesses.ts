@@ -12,6 +12,8 @@ export function guessBasis<S>(request: StateRequest<S>): Basis<S> | undefined {
   const { context } = request
   const kept = recentStates(context).areMostlyCurrent ? findKept(request) : undefined
   if (kept === undefined || kept.needsCheck || !isUndisturbed(context, kept.stamp)) return undefined
+  // Only a load would find an event that records an erasure.
+  if (kept.keys !== undefined) return undefined
   return copyBasis(new OwnState(request, kept, true), kept.offset, true)
 }
 

@@ -4,7 +4,6 @@
 import { originalReceipt } from '../../core/append/idempotency.js'
 import { afterAppend, hasCode } from '../../core/errors/errors.js'
 import { allSpec } from '../../core/read/spec.js'
-import { dataKeys } from '../../personal/hook.js'
 import type {
   Executed,
   ExecutedJointly,
@@ -12,6 +11,7 @@ import type {
   Receipt,
   RecordedEvent,
 } from '../../types/index.js'
+import { attachKeysNow, withKeysOf } from '../encrypted-states.js'
 import { applyEvents, applyRead } from '../fold.js'
 import { neededOf, type StateAtOffset } from '../input.js'
 import { loadState } from '../load.js'
@@ -166,10 +166,11 @@ function applyStored<S>(
   const stored = append.storedEvents(receipt)
   const needed = stored && neededOf(input, stored)
   const isComplete = stored?.length === receipt.count && !stored.some(isRedacted)
-  // Events that need neither data keys nor further filtering can do without a cursor.
-  const isPlain = dataKeys(context.session) === undefined && fold.decrypt !== false
-  if (!needed || !isComplete || !isPlain || input.entity === undefined)
+  // Events that need neither the vault nor further filtering can do without a cursor.
+  const isWhole = isComplete && fold.decrypt !== false && input.entity !== undefined
+  if (!needed || !isWhole || !attachKeysNow(context.session, needed))
     return readAndApply(append, receipt, needed, isComplete)
+  if (input.hasPlaintext) own?.addKeys(withKeysOf(needed, undefined))
   own?.entry.sizes.addAll(needed)
   const state = applyEvents(fold, stateBefore(append), needed, input)
   return applied(append, receipt, state, needed.length)
@@ -216,8 +217,9 @@ async function readAndApply<S>(
   }
   const before = { state: stateBefore(append), sizes: own?.entry.sizes }
   const { state, count, keys } = await applyRead(fold, before, cursor, input)
+  own?.addKeys(keys)
   // A deletion that is later undone may have hidden the new events from the read.
-  if (own) own.isUncacheable ||= keys !== undefined || !isUndisturbed(context, own.entry.stamp)
+  if (own) own.isUncacheable ||= !isUndisturbed(context, own.entry.stamp)
   // The events may have expired already, if the receipt was delayed.
   const lacksSome =
     !isComplete &&

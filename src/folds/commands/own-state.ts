@@ -6,10 +6,12 @@
 
 import type { Receipt } from '../../types/index.js'
 import { type Clone, cloneState, cloneToFold, cloneTree } from '../cloning.js'
+import type { StateKeys } from '../encrypted-states.js'
 import { isDue, saveIfDue } from '../keeping.js'
 import type { RecentState } from '../recent-states.js'
 import { recentStates } from '../recent-states.js'
 import { retainedBy } from '../retained.js'
+import { encryptedKeyOf } from '../snapshots/saved-states.js'
 import { isUndisturbed } from '../snapshots/stamps.js'
 import type { StateRequest } from './request.js'
 
@@ -23,7 +25,7 @@ export function firstCopy<S>({ fold, input }: StateRequest<S>, state: S): Clone<
 
 export class OwnState<S> {
   readonly entry: RecentState<S>
-  /** Whether the state must be neither cached nor saved, because it has decrypted data or may lack events. */
+  /** Whether the state must be neither cached nor saved, because it may lack events. */
   isUncacheable = false
   /** Whether the cache has agreed to store the state. While few states are reused, it admits only a sample. */
   #isAdmitted: boolean
@@ -65,6 +67,19 @@ export class OwnState<S> {
   /** Lets the cache keep the state, unless a deletion or expiry may have hidden events from its load. */
   admit(): void {
     this.#isAdmitted ||= isUndisturbed(this.#request.context, this.entry.stamp)
+  }
+
+  /** Records the data keys of events that were applied. An erasure finds the state by them, and a save encrypts it with them. */
+  addKeys(added: StateKeys): void {
+    const { entry } = this
+    if (added === undefined) return
+    if (entry.keys === undefined) {
+      recentStates(this.#request.context).delete(entry.key)
+      entry.key = encryptedKeyOf(entry.key)
+    }
+    const known = entry.keys ?? []
+    const others = [...added].filter((key) => !known.includes(key))
+    if (others.length > 0) entry.keys = [...known, ...others]
   }
 
   /** Marks the state as unusable, because its events were applied only in part or the result cannot be copied. */
