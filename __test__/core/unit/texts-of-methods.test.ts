@@ -31,5 +31,5 @@ test('the arguments of a decision have theirs', () => {
   )
   expect(calls.length).toBeGreaterThan(1)
   for (const { text } of calls)
-    expect(text).toMatch(/@param fold .*[\s\S]*@param decide .*[\s\S]*@param options/)
+    expect(text).toMatch(/@param (fold|entities) .*[\s\S]*@param decide .*[\s\S]*@param options/)
 })
