@@ -25,7 +25,9 @@ const secretsOf = (events: readonly RecordedEvent[]): string[] =>
 
 /** These follow from an erasure or from a competitor. */
 const isRefusal = ({ code, reason }: Failure): boolean =>
-  code === 'ERR_CONDITION_FAILED' || (code === 'ERR_KEY' && reason === 'erased')
+  code === 'ERR_CONDITION_FAILED' ||
+  code === 'ERR_WRONG_EXPECTED_VERSION' ||
+  (code === 'ERR_KEY' && reason === 'erased')
 
 class EncryptionRun {
   readonly world: World
@@ -78,7 +80,9 @@ class EncryptionRun {
   async #write(store: Store): Promise<void> {
     const [entity, secret] = [pick(this.#people.slice(-4)), `secret-${this.#count++}.`]
     if (entity === undefined) return
-    const call = () => store.append({ entity, fact: 'noted', payload: { secret } })
+    const event = { entity, fact: 'noted', payload: { secret } }
+    const call = (): Promise<unknown> =>
+      chance(0.5) ? store.append(event) : store.execute(this.#fold, entity, () => event)
     if (await this.world.attempt(`append ${entity}`, call, isRefusal))
       this.#stored.push(`${entity} ${secret}`)
   }
@@ -93,6 +97,11 @@ class EncryptionRun {
       store.query({ entity, ...PEOPLE }).toArray(),
     )
     if (secretsOf(read?.value ?? []).length > 0) fail('the erasing process still decrypts', entity)
+    const decide = (secrets: string[]): void => {
+      if (secrets.some((one) => one.includes('secret-')))
+        fail('a command of the erasing process has a kept secret', entity)
+    }
+    await this.world.attempt('execute', () => store.execute(this.#fold, entity, decide), isRefusal)
   }
 
   /** On nodes, no read decrypts a person whose erasure was acknowledged before it began. */
