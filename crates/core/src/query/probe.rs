@@ -2,7 +2,8 @@
 //!
 //! An index lists events by entity, so it has to visit every matching entity before it knows which events come
 //! first. If those entities are common, the next few records have the answer. If they are rare, the index is
-//! quicker. A probe does not guess which is true: it stops when it has cost half as much as the index would.
+//! quicker. A probe does not guess which is true: it may cost half as much as the index would, and stops
+//! much sooner if it finds too few matches to finish within that.
 
 use super::hit::matches_parsed;
 use crate::error::Result;
@@ -17,6 +18,8 @@ const RECORD_COST: usize = 40;
 const BYTES_PER_COST: usize = 16;
 /// Passing over more bytes than these costs no more, because their pages are not read.
 const PAGE_BYTES: usize = 4096;
+/// A probe may spend one part in this many of its budget without a match. Each match releases a share of the rest.
+const ADVANCE_PARTS: usize = 8;
 /// The factor by which each further group of candidates is larger.
 const GROUP_GROWTH: u32 = 4;
 
@@ -65,6 +68,8 @@ impl Probe<'_> {
         }
         let wider: Vec<Filter> = self.filters.iter().map(without_wildcards).collect();
         let (mut hits, mut spent, mut group) = (LocalList::new(), 0, wanted);
+        let advance = budget / ADVANCE_PARTS;
+        let share = (budget - advance).div_ceil(wanted as usize);
         let mut ahead = rest.clone();
         while !ahead.is_empty() {
             let mut candidates = part.first_by_names(&wider, &mut ahead, group)?.into_iter();
@@ -73,7 +78,7 @@ impl Probe<'_> {
             {
                 spent += cost_after(rest.pass(local) - 1);
                 let position = part.base() + u64::from(local);
-                if spent > budget {
+                if spent > advance + share * hits.len() {
                     return Ok(None);
                 }
                 if view.hides(position) {
