@@ -17,7 +17,7 @@ async function withPeople() {
   stores.add(vault)
   const store = await openStore(temporaryFolder(), {
     encryption: { keys, vault, personal: { joined: { subject: 'entity' } } },
-  })
+  } as never)
   await store.append(PEOPLE.map(joined))
   const wrapped = (await vault.latest(PEOPLE)).map((event) => Buffer.from(event?.bytes() ?? []))
   const isInFiles = (nth: number) => filesWith(folder, wrapped[nth] as Buffer).length > 0

@@ -177,13 +177,14 @@ describe('a store that nobody closes', () => {
     const ended = await run(
       `import { manualTime } from './dist/src/testing/time/manual-time.js'
       import { contextOf, Store as Unjoined } from './dist/src/store.js'
+      import { retentionRules } from './dist/src/deletion/retention/retention.js'
       const time = manualTime()
       const used = []
       async function forget(use) {
         const store = await Unjoined.memory({ time })
         await store.retention.set({ name: 'old', match: {}, maxAgeMs: 60_000 })
         used.push(use(store))
-        return new WeakRef(contextOf(store, 'test').retention)
+        return new WeakRef(retentionRules(contextOf(store, 'test')))
       }
       const rules = [await forget(() => {}), await forget((store) => store.subscribe())]
       for (let i = 0; i < 5; i++) {
