@@ -174,3 +174,23 @@ test("a customer's text begins no line of a warning, and reaches no terminal", a
   expect(message).toContain('x\\u000aDAMAGED\\u001b[2J')
   expect(`${message} ${detail}`.replaceAll('\n    at ', '')).not.toMatch(/\p{Cc}/u)
 })
+
+test('a skipped event does not count as missed when it expires before its key continues', async () => {
+  const store = await openStore(temporaryFolder())
+  await store.append([mail('a'), mail('a'), mail('b')])
+  const [busy, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  const handle = async (event: RecordedEvent) => {
+    if (event.position === 0) refuse(event)
+    if (event.entity !== 'b') return
+    busy.resolve()
+    await released.promise
+  }
+  const consumer = await store.consume('c', { fact: 'mail' }, handle, QUIET)
+  await busy.promise
+  await store.consumers.skip('c', { key: 'a', position: 0 })
+  await store.retention.set({ name: 'last', match: { entity: 'a' }, maxCount: 1 })
+  expect(await store.stream('a').count()).toBe(1)
+  released.resolve()
+  await consumer.upTo()
+  expect(await store.consumers.get('c')).toMatchObject({ missed: 0, unfinished: 0 })
+})

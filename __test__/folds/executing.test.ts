@@ -357,12 +357,15 @@ test('a state of several thousand objects is kept for the next command', async (
   let applied = 0
   const basket: Fold<object[]> = {
     name: 'basket',
+    // Without snapshots, only the kept state can spare the replay.
+    snapshotEvery: 1_000_000,
     initial: () => [],
     apply: (lines, { version }) =>
       void lines.push({ version, nth: applied++, title: 'x'.repeat(100) }),
   }
   await store.append(Array.from({ length: 5000 }, () => ({ entity: 'a', ...event })))
-  await store.execute(basket, 'a', () => event)
+  // A shared store may load the state for a second time before it keeps one.
+  for (let nth = 0; nth < 2; nth++) await store.execute(basket, 'a', () => event)
   applied = 0
   for (let nth = 0; nth < 5; nth++) await store.execute(basket, 'a', () => event)
   expect(applied).toBe(5)

@@ -108,7 +108,7 @@ export async function retryParked(
       else if (dueAt === 'missing') withoutField.add(position)
       else {
         state.timers.push([dueAt, position])
-        waiting.resume(parked, position + 1)
+        waiting.resume(parked, parked.passParked())
       }
     })
   }

@@ -161,6 +161,12 @@ export class Key {
     return this.record?.parkedAt !== undefined
   }
 
+  /** Moves a parked key past its event, so that this does not count as missed if it expires. Returns the next position. */
+  passParked(): number {
+    this.loadedTo = Math.max(this.loadedTo, this.nextPosition)
+    return this.nextPosition + 1
+  }
+
   /** Drops a waiting key's events from memory, so that they are read from the log again. */
   unload(): void {
     this.loadedTo = this.passedTo

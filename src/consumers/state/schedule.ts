@@ -275,7 +275,7 @@ export class Schedule {
   /** Skips the event of a parked key, which then continues with its next event. */
   skip(key: Key): void {
     this.#noteDone(key.nextPosition)
-    this.#waiting.resume(key, key.nextPosition + 1)
+    this.#waiting.resume(key, key.passParked())
   }
 
   /** Remembers a finished event that the checkpoint cannot pass yet. */
