@@ -253,6 +253,37 @@ test('commands take turns in the order of their calls, and need no timeout to do
   expect(order).toEqual(order.toSorted((one, other) => one - other))
 })
 
+test("commands that a query's priority holds back keep their order", async () => {
+  const store = await memoryStore()
+  for (let round = 0; round < 3; round++) {
+    const order: string[] = []
+    const note = (name: string) => () => void order.push(name)
+    const [hasPriority, decided] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    let attempts = 0
+    const query = store.execute(wallet, [{ entity: 'a' }], async () => {
+      if (++attempts <= 2) await pay(store, 'a', 1)
+      else {
+        hasPriority.resolve()
+        await decided.promise
+      }
+      return { entity: 'a', ...moved(1) }
+    })
+    await hasPriority.promise
+    const controller = new AbortController()
+    const calls = [
+      store.execute({ a: [wallet, 'a'], b: [wallet, 'b'] }, note('joint')),
+      store.execute(wallet, 'b', note('aborted'), { signal: controller.signal }).catch(() => {}),
+      store.execute(wallet, 'b', note('b')),
+    ]
+    controller.abort()
+    await store.execute(wallet, 'c', note('unrelated'))
+    decided.resolve()
+    await query
+    await Promise.all([...calls, store.execute(wallet, 'b', note('last'))])
+    expect(order).toEqual(['unrelated', 'joint', 'b', 'last'])
+  }
+})
+
 test('a command that is aborted while it waits gives up the turns that it has', async () => {
   const store = await memoryStore()
   const spy = vi.spyOn(systemTime, 'after').mockReturnValue({ cancel() {}, ref() {}, unref() {} })

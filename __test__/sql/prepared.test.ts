@@ -86,3 +86,18 @@ describe('node-sqlite3-wasm', () => {
     expect(countsIn(database)).toEqual({ a: 3, b: 1 })
   })
 })
+
+test('a projection continues after its program has closed and reopened the database', async () => {
+  const [store, database] = [await memoryStore(), new DatabaseSync(join(temporaryFolder(), 'db'))]
+  const apply = (sql: DatabaseSync, { entity }: RecordedEvent) => sql.prepare(COUNT).run(entity)
+  const projection = await counting(store, database, { apply, onRetry() {} })
+  await projection.upTo(await store.append(eventsOf('a', 1)))
+  database.close()
+  database.open()
+  await projection.upTo(await store.append(eventsOf('a', 1)), {
+    signal: AbortSignal.timeout(10_000),
+  })
+  await projection.close()
+  expect(countsOf(database.prepare('SELECT * FROM counts').all())).toEqual({ a: 2 })
+  database.close()
+})

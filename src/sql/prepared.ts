@@ -29,7 +29,7 @@ const HAS_NO_ROWS = /^\s*(?:insert|update|delete|replace)\b(?![\s\S]*\breturning
 const IS_STATELESS = new Set<unknown>(['run', 'get', 'all'])
 
 /** Returns a statement that uses `shared` until the program changes it, and from then on one of its own. */
-function borrow(shared: Statement, prepare: () => Statement): Statement {
+function borrow(shared: Statement, prepare: () => Statement, onFailure: () => void): Statement {
   let real = shared
   return new Proxy(shared, {
     get(_, name) {
@@ -37,7 +37,12 @@ function borrow(shared: Statement, prepare: () => Statement): Statement {
       if (typeof value !== 'function' || name === 'constructor') return value
       return (...args: unknown[]) => {
         if (real === shared && !IS_STATELESS.has(name)) real = prepare()
-        return value.apply(real, args)
+        try {
+          return value.apply(real, args)
+        } catch (error) {
+          onFailure()
+          throw error
+        }
       }
     },
   })
@@ -70,24 +75,33 @@ export class PreparedStatements {
     if (this.isWasm && method === Reflect.get(database, 'run') && HAS_NO_ROWS.test(text))
       return this.#use(text, (statement) => statement.run?.(values))
     if (!this.isWasm && method === database.prepare && args.length === 1 && IS_KEPT.test(text))
-      return borrow(this.#statement(text), () => database.prepare(text))
+      return borrow(
+        this.#statement(text),
+        () => database.prepare(text),
+        () => this.#dropAll(),
+      )
     return method.apply(database, args)
   }
 
   /** Call this after each use of the connection. node-sqlite3-wasm cannot close a file while it has statements. */
   rest(): void {
-    if (this.isWasm) for (const text of this.#kept.keys()) this.#drop(text)
+    if (this.isWasm) this.#dropAll()
+  }
+
+  /** Any failure may mean that the program has closed and reopened the database, which ends all its statements. */
+  #dropAll(): void {
+    for (const text of this.#kept.keys()) this.#drop(text)
   }
 
   #use<T>(text: string, work: (statement: Statement) => T): T {
     const statement = this.#statement(text)
-    let isReusable = false
     try {
-      const result = work(statement)
-      isReusable = IS_KEPT.test(text)
-      return result
+      return work(statement)
+    } catch (error) {
+      this.#dropAll()
+      throw error
     } finally {
-      if (!isReusable) this.#drop(text)
+      if (!IS_KEPT.test(text)) this.#drop(text)
     }
   }
 

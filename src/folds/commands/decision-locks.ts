@@ -137,6 +137,8 @@ export interface PriorityClaim {
 
 export class DecisionLocks {
   readonly priorities = new Set<PriorityClaim>()
+  /** For each key, resolves when the last command that a priority has held back is in the lock's queue. */
+  readonly heldBack = new Map<string, Promise<void>>()
   /** The number of tickets issued so far, which is also the next ticket. */
   tickets = 0
   /** Keyed by the entity or query that is decided on. */

@@ -60,13 +60,38 @@ export class Priority {
   }
 }
 
-/** Returns a promise if a new command on these keys has to wait for commands with priority. */
-export function waitForPriorities(
-  { priorities }: DecisionLocks,
+/**
+ * Delays a new command that has to wait for commands with priority, or for an earlier one that does, and then calls
+ * `queue`. Returns undefined if it need not wait.
+ */
+export function holdBack<T>(
+  { priorities, heldBack }: DecisionLocks,
   keys: readonly string[],
   signal: AbortSignal | undefined,
-): Promise<unknown> | undefined {
-  const ahead = [...priorities].filter((one) => keys.some((key) => one.covers(key)))
+  queue: () => T | Promise<T>,
+): Promise<T> | undefined {
+  const ahead = [
+    ...[...priorities]
+      .filter((one) => keys.some((key) => one.covers(key)))
+      .map(({ ended }) => ended),
+    ...keys.flatMap((key) => heldBack.get(key) ?? []),
+  ]
   if (ahead.length === 0) return undefined
-  return Promise.resolve(unlessAborted(Promise.all(ahead.map(({ ended }) => ended)), signal))
+  const [ready, queued] = [Promise.all(ahead), Promise.withResolvers<void>()]
+  for (const key of keys) heldBack.set(key, queued.promise)
+  const release = (): void => {
+    for (const key of keys) if (heldBack.get(key) === queued.promise) heldBack.delete(key)
+    queued.resolve()
+  }
+  return Promise.resolve(unlessAborted(ready, signal)).then(
+    () => {
+      release()
+      return queue()
+    },
+    (error: unknown) => {
+      // Later commands must still not overtake the earlier ones.
+      void ready.then(release)
+      throw error
+    },
+  )
 }

@@ -8,7 +8,7 @@ import { type AsyncContext, presentContext } from '../../core/loop/context.js'
 import { commandBudget } from '../../core/loop/turn-budget.js'
 import { type DecisionLocks, type LockRequest, Turn } from './decision-locks.js'
 import { type PendingDecision, refuseNested } from './nesting.js'
-import { Priority, waitForPriorities } from './priority.js'
+import { holdBack, Priority } from './priority.js'
 import type { CommandRequest } from './request.js'
 import type { CommandLock } from './shared-lock.js'
 
@@ -50,11 +50,11 @@ export interface TurnTaker
 export function takeTurn(command: TurnTaker): Turn | Promise<Turn> {
   const { locks, options, within } = command
   // A command within `decide` would wait for the very command that waits for it.
-  const ahead =
-    locks.priorities.size > 0 && !within && waitForPriorities(locks, command.keys, options.signal)
-  if (!ahead) return queue(command)
+  const mayWait = (locks.priorities.size > 0 || locks.heldBack.size > 0) && !within
+  const held = mayWait && holdBack(locks, command.keys, options.signal, () => queue(command))
+  if (!held) return queue(command)
   command.callerContext ??= presentContext()
-  return ahead.then(() => queue(command))
+  return held
 }
 
 async function queueForAll(command: TurnTaker): Promise<Turn> {
