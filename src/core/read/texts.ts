@@ -2,7 +2,7 @@
 
 /** The base-2 logarithms of the first and the largest number of sets in the cache. Each set holds two strings. */
 const FIRST_BITS = 6
-const MOST_BITS = 15
+const MAX_BITS = 15
 /** The cache grows eightfold. */
 const GROWTH_BITS = 3
 /** The longest string that is kept. Longer ones are looked up each time, so the cache stays below 16 MiB. */
@@ -39,7 +39,7 @@ export class TextCache implements Texts {
     if (text.length > LONGEST) return text
     const set = setOf(serial, reference, this.#bits)
     const key = set * 4
-    if (this.#bits < MOST_BITS && this.#keys[key + 2] !== 0) {
+    if (this.#bits < MAX_BITS && this.#keys[key + 2] !== 0) {
       this.#grow()
       return this.add(serial, reference, text)
     }
