@@ -2,8 +2,9 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync, realpathSync } from 'node:fs'
 import os from 'node:os'
+import { resolve } from 'node:path'
 import addon from '#binding'
-import { inProject } from './options.js'
+import { inProject, resultsFolder } from './options.js'
 
 export interface Machine {
   readonly cpu: string
@@ -28,8 +29,14 @@ export interface Header {
   readonly versions: Versions
 }
 
-export function describeRun(folder: string): Header {
+/** Only a release build tells of speed, so no other may replace the published results. */
+export function describeRun(folder: string, results: string): Header {
   const versions = describeVersions()
+  if (versions.build !== 'release' && versions.build !== 'symbols') {
+    const advice = 'This addon is not built for speed: run "npm run build -- --release"'
+    if (resolve(results) === resultsFolder) throw new Error(`${advice} first.`)
+    console.log(`${advice} before you rely on these figures.`)
+  }
   return { date: new Date().toISOString(), machine: describeMachine(folder), versions }
 }
 
@@ -44,14 +51,11 @@ function describeMachine(folder: string): Machine {
   }
 }
 
-/** Gives the versions of Node.js and Tetralog, and how the addon was built. Only a release build tells of speed. */
+/** Gives the versions of Node.js and Tetralog, and how the addon was built. */
 function describeVersions(): Versions {
   const { builtFrom, version } = addon as { builtFrom?: () => string; version: () => string }
   // The addon of an older clone does not say it.
   const build = builtFrom?.().split('-').at(-1) ?? 'release'
-  if (build !== 'release' && build !== 'symbols' && !process.argv.includes('--smoke')) {
-    throw new Error('This addon is not built for speed: run "npm run build -- --release" first.')
-  }
   const log = ['log', '-1', '--format=%h', '--', 'src', 'crates/core/src', 'crates/node/src']
   const commit = spawnSync('git', log, { cwd: inProject('.'), encoding: 'utf8' }).stdout?.trim()
   return { node: process.version, tetralog: version(), build, ...(commit && { commit }) }

@@ -66,7 +66,7 @@ export function runProgram({ name, events: meaning, usual, work }: Program): Pro
     const rounds = wholeNumber('--rounds', values.rounds ?? `${once}`)
     const results = resultsFolderOf(values)
     await inNewFolder(values.folder ?? storesFolder, name, async (folder) => {
-      const header = describeRun(folder)
+      const header = describeRun(folder, results)
       const all: Result[] = []
       const isSelected: IsSelected = (one) => one.includes(values.only ?? '')
       const measure: Measure = async (one) => {

@@ -96,7 +96,7 @@ async function fillTenfold({ folder, events }: Settings): Promise<ColdStore> {
 
 async function compare(options: Options, folder: string): Promise<void> {
   const { events: count, entities, rounds } = options
-  const described = describeRun(folder)
+  const described = describeRun(folder, options.results)
   const installed = options.hasPeers ? installedPeers() : { peers: [], missing: [] }
   let comparison: Comparison<Result> = {
     ...described,

@@ -61,7 +61,7 @@ await run(async () => {
     return
   }
   await inNewFolder(options.folder, 'growth', async (folder) => {
-    const header = describeRun(folder)
+    const header = describeRun(folder, options.results)
     if (options.parts.includes('sizes')) await measureSizes(options, header, folder)
     if (options.parts.includes('entities')) await measureManyEntities(options, header, folder)
     if (options.parts.includes('time')) await measureTime(options, header, folder)

@@ -37,8 +37,8 @@ async function measure(
 
 /** Returns rows with their numbers. Of those that differ only in a size or in their callers, a smoke run takes one. */
 function selectedRows({ only, scale }: Options) {
-  const rows = [...allRows().entries()].filter(([, { name }]) => name.includes(only))
-  if (rows.length === 0) throw new Error(`No row has "${only}" in its name.`)
+  const rows = [...allRows().entries()].filter(([, { name }]) => only.test(name))
+  if (rows.length === 0) throw new Error(`The name of no row matches ${only}.`)
   if (!scale.isSmoke) return rows
   const kinds = Map.groupBy(rows, ([, { name }]) => name.replaceAll(/[\d,]|s\b/g, ''))
   return [...kinds.values()].flatMap((variants) => variants.slice(0, 1))
@@ -47,7 +47,7 @@ function selectedRows({ only, scale }: Options) {
 async function measureAll(options: Options, folder: string): Promise<void> {
   const { scale } = options
   if (!scale.isSmoke) requireOneDisk(folder)
-  const header = describeRun(folder)
+  const header = describeRun(folder, options.results)
   const rows = selectedRows(options)
 
   await using servers = new AsyncDisposableStack()

@@ -7,7 +7,7 @@ export interface Options {
   readonly scale: Scale
   readonly rounds: number
   readonly roundMs: number
-  readonly only: string
+  readonly only: RegExp
   readonly results: string
   readonly folder: string
 }
@@ -25,7 +25,7 @@ export const usage = `Usage: npm run bench width [-- options]
   --payloads WORD   "smaller" or "larger": payloads of a tenth or ten times the bytes
   --rounds N        rounds of each row (default: ${USUAL.rounds})
   --ms N            milliseconds of a round (default: ${USUAL.ms})
-  --only TEXT       only rows whose names contain it
+  --only PATTERN    only rows whose names match this regular expression
   --results FOLDER  where the results are written (${resultsUsage})
   --folder FOLDER   where the stores are made (default: .tetralog here)
   --smoke           tiny sizes, only to see that everything runs`
@@ -63,7 +63,7 @@ export function readOptions(): Options | undefined {
     },
     rounds: wholeNumber('--rounds', values.rounds ?? `${rounds}`),
     roundMs: wholeNumber('--ms', values.ms ?? `${ms}`),
-    only: values.only ?? '',
+    only: new RegExp(values.only ?? ''),
     results: resultsFolderOf(values),
     folder: values.folder ?? storesFolder,
   }
