@@ -361,6 +361,10 @@ test('mistakes are refused', async () => {
   const both = { from: [wallet, 'a'], to: [wallet, 'b'] }
   await rejectedArgument(() => transfer(store, 'a', 'a', 0), 'entities.to')
   await rejectedArgument(() => execute({}, () => {}), 'entities')
+  await rejectedArgument(() => execute(Object.values(both), () => {}), 'entities')
+  await expect(execute({ to: [wallet, undefined] }, () => {})).rejects.toThrow(
+    'not [an object, undefined]',
+  )
   for (const to of ['b', ['b', wallet], [wallet], [wallet, [{ entity: 'b' }]], [wallet, 'b*']])
     await rejectedArgument(() => execute({ ...both, to }, () => {}), 'entities.to')
   await rejectedArgument(() => execute({ ...both, to: [{}, 'b'] }, () => {}), 'fold.initial')

@@ -64,3 +64,17 @@ await store.execute({ a: [foreign, 'a'] }, () => {})
 await store.execute({ a: [wallet, [{ fact: 'sent' }]] }, () => {})
 // @ts-expect-error: the event is not of that entity's fold
 await untyped.execute({ a: [wallet, 'a'], b: [foreign, 'b'] }, () => ({ b: { fact: 'frozen' } }))
+
+// With options, a mistake is still reported where it is.
+await store.execute(
+  both,
+  ({ from }) => ({
+    // @ts-expect-error: the payload is wrong
+    from: { fact: 'sent', payload: { cents: `${from.cents}` } },
+  }),
+  { id: 'id' },
+)
+await store.execute(both, ({ from }) => void from.cents, {
+  // @ts-expect-error: there is no such option
+  ids: 'id',
+})

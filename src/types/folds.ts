@@ -267,6 +267,15 @@ type JointDecision<Events extends EventType, Entities, D> =
   // biome-ignore lint/suspicious/noConfusingVoidType: functions that only check the states return nothing
   | void
 
+type JointDecide<Entities, D> = (
+  states: StatesOf<Entities>,
+  versions: { readonly [Name in keyof Entities]: number },
+  now: Date,
+) => D | Promise<D>
+
+/** What is meant as named entities, although it may be invalid. */
+type Pairs = { readonly [name: string]: readonly unknown[] }
+
 /**
  * The type of {@link Store.execute}, which runs a command: it loads a state, calls `decide`, and appends the returned
  * events with optimistic concurrency.
@@ -410,40 +419,53 @@ export interface Execute<Events extends EventType = AnyEvents> {
    */
   <Entities extends NamedEntities<Events>, const D extends JointDecision<Events, Entities, D>>(
     entities: Entities,
-    decide: (
-      states: StatesOf<Entities>,
-      versions: { readonly [Name in keyof Entities]: number },
-      now: Date,
-    ) => D | Promise<D>,
+    decide: JointDecide<Entities, D>,
     options?: ExecuteOptions<Events>,
   ): Promise<ExecutedJointly<StatesOf<Entities>>>
   /**
-   * The compiler explains an invalid call by the last overload alone. This one adapts to both kinds of command, so that
+   * The compiler explains an invalid call by the last overload alone. This one adapts to all kinds of command, so that
    * the error is reported at the argument that is wrong. Valid calls match an earlier one.
    *
-   * @param fold The reducer that builds the state.
+   * @param fold The reducer that builds the state, or the named entities, after which the other arguments move up.
    * @param over A stream id, a query, or an array of filters.
    * @param decide Returns the events to append.
    * @param options The idempotency key `id`, the number of `attempts`, and more.
    */
-  <S, Name extends string, Over, E extends EventType, const F extends StoreEvents<Events>['fact']>(
-    fold: 0 extends 1 & Events
-      ? Fold<S, E>
-      : Fold<S, StoreEvents<Events>> | FoldWithFacts<S, StoreEvents<Events>, F>,
-    over: [Over] extends [object]
-      ? Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[]
-      : string & Over,
-    decide: (
-      state: S,
-      version: number,
-      now: Date,
-    ) => Awaitable<
-      CheckedDecision<
-        0 extends 1 & Events ? NoInfer<E> : StoreEvents<Events>,
-        Name,
-        [Over] extends [object] ? 'id' : 'entity' | 'expect' | 'id'
-      >
-    >,
+  <
+    S,
+    Name extends string,
+    Over,
+    E extends EventType,
+    const F extends StoreEvents<Events>['fact'],
+    const Entities,
+    const D,
+  >(
+    fold: [Entities] extends [Pairs]
+      ? Entities & NamedEntities<Events>
+      : 0 extends 1 & Events
+        ? Fold<S, E>
+        : Fold<S, StoreEvents<Events>> | FoldWithFacts<S, StoreEvents<Events>, F>,
+    over: [Entities] extends [Pairs]
+      ? JointDecide<
+          Entities,
+          [D] extends [JointDecision<Events, Entities, D>] ? D : JointDecision<Events, Entities, D>
+        >
+      : [Over] extends [object]
+        ? Query<StoreEvents<Events>> | readonly Filter<StoreEvents<Events>>[]
+        : string & Over,
+    decide:
+      | ((
+          state: S,
+          version: number,
+          now: Date,
+        ) => Awaitable<
+          CheckedDecision<
+            0 extends 1 & Events ? NoInfer<E> : StoreEvents<Events>,
+            Name,
+            [Over] extends [object] ? 'id' : 'entity' | 'expect' | 'id'
+          >
+        >)
+      | ([Entities] extends [Pairs] ? ExecuteOptions<Events> : never),
     options?: [Over] extends [object]
       ? Omit<ExecuteOptions<Events>, 'unless'>
       : ExecuteOptions<Events>,

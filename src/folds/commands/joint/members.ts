@@ -15,13 +15,15 @@ const MAX_ENTITIES = 1000
 
 /** Whether the arguments of `execute()` are entities by name and `decide`, rather than a fold and its input. */
 export const isJointCall = ([first, second]: readonly unknown[]): boolean =>
-  typeof second === 'function' && isRecord(first) && typeof Object(first).apply !== 'function'
+  typeof second === 'function' &&
+  (isRecord(first) || Array.isArray(first)) &&
+  typeof Object(first).apply !== 'function'
 
 /** Validates the first argument of a joint command. The result is not empty. */
 export function membersOf(context: StoreContext, entities: object): JointMember[] {
   context.session.refuseIfClosed()
   const entries = Object.entries(entities)
-  if (entries.length === 0 || entries.length > MAX_ENTITIES)
+  if (Array.isArray(entities) || entries.length === 0 || entries.length > MAX_ENTITIES)
     throw invalidArgument(
       'entities',
       `must name 1 to ${MAX_ENTITIES} entities, as in { from: [fold, 'wallet:a'], to: [fold, 'wallet:b'] }`,
@@ -32,7 +34,7 @@ export function membersOf(context: StoreContext, entities: object): JointMember[
     if (!Array.isArray(pair) || pair.length !== 2 || typeof pair[1] !== 'string')
       throw invalidArgument(
         argument,
-        `must be a fold and the name of an entity, as in [fold, 'wallet:a'], not ${describe(pair)}`,
+        `must be a fold and the name of an entity, as in [fold, 'wallet:a'], not ${describePair(pair)}`,
       )
     const fold = checkFold(pair[0] as Fold<unknown>)
     const entity = entityName(pair[1], 'execute', argument)
@@ -46,6 +48,11 @@ export function membersOf(context: StoreContext, entities: object): JointMember[
     return { name, fold, input: new EntityInput(context, entity, fold) }
   })
 }
+
+const describePair = (pair: unknown): string =>
+  Array.isArray(pair) && pair.length <= 2
+    ? `[${pair.map((part) => describe(part)).join(', ')}]`
+    : describe(pair)
 
 /** Returns an object with one value for each member, under the member's name. */
 export const byName = <T>(
