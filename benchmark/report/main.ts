@@ -8,13 +8,11 @@ import type { Comparison } from '../compare/results.js'
 import type { EntitiesResult, Growth, OverTime } from '../growth/results.js'
 import { inProject, resultsFolder, run } from '../options.js'
 import type { Measured } from '../program.js'
-import { REBUILD } from '../sql/names.js'
 import { commandsTable, latencyTable } from './commands.js'
 import { headline, summary } from './headline.js'
 import { overTimeTable } from './over-time.js'
 import { type Drawings, growthPlots } from './plots.js'
 import { fillSection } from './sections.js'
-import { ownWritesTable } from './sql.js'
 import {
   aloneTable,
   comparisonTable,
@@ -24,13 +22,16 @@ import {
   suiteTable,
 } from './tables.js'
 import { timersTable } from './timers.js'
+import { type Width, widthTable } from './width.js'
 
 const usage = `Usage: npm run bench report [-- options]
 
   --check  writes nothing, and fails if a table or a plot does not match the results`
 
+const pathOf = (name: string): string => join(resultsFolder, `${name}.json`)
+
 function read<T>(name: string): T {
-  const path = join(resultsFolder, `${name}.json`)
+  const path = pathOf(name)
   try {
     return JSON.parse(readFileSync(path, 'utf8'))
   } catch (cause) {
@@ -44,7 +45,6 @@ function read<T>(name: string): T {
 function makeReport(): Map<string, string> {
   const commands = read<Measured>('commands')
   const timers = read<Measured>('timers')
-  const sql = read<Measured>('sql')
   const comparison = read<Comparison>('compare')
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
@@ -58,17 +58,14 @@ function makeReport(): Map<string, string> {
     link: suite('link', 'embedded'),
     cluster: suite('cluster', 'no journal'),
     replicas: suite('replicas'),
-    workers: suite('workers'),
     timers: timersTable(timers),
-    sql: commandsTable(sql, [REBUILD]),
-    'own-writes': ownWritesTable(sql) ?? 'Not measured.',
-    kurrent: suite('kurrent'),
     emmett: suite('emmett'),
     keep: suite('keep'),
     storage: suite('storage'),
     cold: suite('cold'),
     indexes: suite('indexes'),
     trust: suite('trust', 'plain'),
+    width: existsSync(pathOf('width')) ? widthTable(read<Width>('width')) : 'Not measured.',
   }
   const details = {
     alone: aloneTable(comparison),

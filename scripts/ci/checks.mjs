@@ -57,7 +57,7 @@ export const runChecks = () =>
   )
 
 const BENCHMARKS =
-  'width cluster replicas compare link growth commands keep storage trust indexes workers kurrent timers sql cold'
+  'width cluster replicas compare link growth commands keep storage trust indexes timers cold'
 
 /** @type {(title: string, script: string) => () => Promise<boolean>} */
 const inScratch = (title, script) => () => step(title, ['sh', '-ec', script, scratch])

@@ -109,6 +109,25 @@ function handlerRows(keys: number): Row[] {
   ]
 }
 
+/** The first process adds the jobs, and all handle them. */
+function workersRow(processes: number): Row {
+  const count = processes * 32
+  const open: Open = async (setting) => {
+    const { id } = setting
+    const store = await setting.connected()
+    const options = { from: 'now', distribute: true, concurrency: 4 } as const
+    const worker = await store.consume(id, { fact: id }, () => sleep(20), options)
+    if (setting.nth > 0) return async () => 0
+    const jobs = times(count, (n) => ({ entity: `${id}:${n}`, fact: id, payload: itemOf(n) }))
+    return rateOf(async () => worker.upTo(await store.append(jobs)), count)
+  }
+  return {
+    name: `jobs that wait 20 ms, ${processes} workers with 4 at a time`,
+    unit: 'events/s',
+    sides: [{ ...ours(open, 'tetralog'), processes }, control('1 worker', open, 'tetralog')],
+  }
+}
+
 interface Pulling {
   add(count: number): Promise<unknown>
   /** Takes up to `PULLED` jobs, acknowledges them, and returns their number. */
@@ -199,6 +218,7 @@ function besideConsumersRow(way: string, open: Open<Store>, ...needs: Need[]): R
 
 export const jobRows = (): Row[] => [
   ...handlerRows(scaled(1000)),
+  workersRow(concurrent(4)),
   pullRow(scaled(200)),
   besideConsumersRow('embedded', embedded),
   besideConsumersRow('connected', connected, 'tetralog'),

@@ -1,13 +1,14 @@
 // Projections into SQL: rebuilding a table, and reading one's own write from it.
+import { join } from 'node:path'
 import type pg from 'pg'
 import type { Database } from '../../contenders/sqlite.js'
 import { formatWhole } from '../../format.js'
-import { BATCH_SIZE, type Emmett } from '../../sql/emmett.js'
-import { callersOf, type Open, ours, type Row, rival, rowOf } from '../row.js'
+import { callersOf, control, type Open, ours, type Row, rival, rowOf } from '../row.js'
 import { peer, type Setting } from '../setting.js'
 import { added, centsOf, fill, loggedEvent, logSize, type ShopEvent } from '../shop.js'
 import {
   COUNT_LINES,
+  eachIntoPostgres,
   intoPostgres,
   intoSqlite,
   loopOnPostgres,
@@ -19,7 +20,7 @@ import {
   upsertAll,
   upsertEach,
 } from '../stores/carts-table.js'
-import { EMMETT, emmettOnPostgres } from '../stores/emmett.js'
+import { EMMETT, type Emmett, emmettOnPostgres } from '../stores/emmett.js'
 import { SCHEMA } from '../stores/postgres.js'
 import { SqliteShop } from '../stores/sqlite.js'
 import { check, latencyOf, rateOf, rateOfCallers } from '../timing.js'
@@ -70,6 +71,12 @@ const emmettProjection = () =>
     },
   })
 
+/**
+ * Emmett updates its checkpoint's row after every event, and each update walks the row's versions of the same transaction. So larger
+ * batches are slower. Smaller ones need more reads, each of which passes all earlier events in the index.
+ */
+const EMMETT_BATCH = 1000
+
 function rebuildingWithEmmett(count: number): Open {
   return async (setting) => {
     const pool = setting.pool()
@@ -81,7 +88,7 @@ function rebuildingWithEmmett(count: number): Open {
       await pool.query('TRUNCATE emt_processors')
       const consumer = peer<Emmett>(EMMETT).rebuildPostgreSQLProjections({
         connectionString: setting.address('postgres'),
-        pulling: { batchSize: BATCH_SIZE, pullingFrequencyInMs: 0 },
+        pulling: { batchSize: EMMETT_BATCH, pullingFrequencyInMs: 0 },
         projection: emmettProjection(),
       })
       await consumer.start().finally(() => consumer.close())
@@ -92,15 +99,24 @@ function rebuildingWithEmmett(count: number): Open {
 
 function rebuildRows(): Row[] {
   const [few, many] = [logSize(2000), logSize(50_000)]
-  const onPostgres = (start: Start<pg.Pool>) => rebuilding(few, POSTGRES, start)
+  const inBatches = (count: number) => [
+    ours(rebuilding(count, POSTGRES, intoPostgres), 'postgres'),
+    rival('a loop', rebuilding(count, POSTGRES, loopOnPostgres(upsertAll)), 'postgres'),
+  ]
   return [
+    ...[few, many].map(
+      (count): Row => ({
+        name: `SQL projection, rebuild of ${formatWhole(count)} events, PostgreSQL`,
+        unit: 'events/s',
+        sides: inBatches(count),
+      }),
+    ),
     {
-      name: `SQL projection, rebuild of ${formatWhole(few)} events, PostgreSQL`,
+      name: `SQL projection, rebuild of ${formatWhole(few)} events, PostgreSQL, one statement an event`,
       unit: 'events/s',
       sides: [
-        ours(onPostgres(intoPostgres), 'postgres'),
-        rival('a loop, one statement a batch', onPostgres(loopOnPostgres(upsertAll)), 'postgres'),
-        rival('a loop, one statement an event', onPostgres(loopOnPostgres(upsertEach)), 'postgres'),
+        ours(rebuilding(few, POSTGRES, eachIntoPostgres), 'postgres'),
+        rival('a loop', rebuilding(few, POSTGRES, loopOnPostgres(upsertEach)), 'postgres'),
         rival('Emmett', rebuildingWithEmmett(few), 'postgres', EMMETT),
       ],
     },
@@ -151,6 +167,31 @@ function bothInSqlite(setting: Setting): Write {
     })
 }
 
+/** Two processes share a store, and start the same projection. The first applies the events, and the second stands by. */
+function standbyRow(): Row {
+  const appendingIn =
+    (nth: number): Open =>
+    async (setting) => {
+      const pool = setting.pool()
+      const store = await setting.store({ shared: true }, join(setting.folder, 'shared'))
+      const projection = await intoPostgres(store, pool, 1)
+      setting.later(() => projection.close())
+      await projection.upTo()
+      let n = 0
+      const write = async () => projection.upTo(await store.append(loggedEvent(n++)))
+      return setting.nth === nth ? latencyOf(write) : async () => 0
+    }
+  const sides = [
+    ours(appendingIn(1), 'postgres'),
+    control('in the active process', appendingIn(0), 'postgres'),
+  ]
+  return {
+    name: 'SQL projection, own write, PostgreSQL, on a standby',
+    unit: 'ms',
+    sides: sides.map((side) => ({ ...side, processes: 2 })),
+  }
+}
+
 function ownWriteRows(): Row[] {
   const onPostgres = [
     ours(following(POSTGRES, intoPostgres), 'postgres'),
@@ -176,4 +217,4 @@ function ownWriteRows(): Row[] {
   ]
 }
 
-export const tableRows = (): Row[] => [...rebuildRows(), ...ownWriteRows()]
+export const tableRows = (): Row[] => [...rebuildRows(), ...ownWriteRows(), standbyRow()]

@@ -26,9 +26,11 @@ const UPSERT_ALL = `INSERT INTO carts SELECT id, count(*), sum(cents)
 const RESET_CHECKPOINT =
   "DROP TABLE IF EXISTS checkpoints; CREATE TABLE checkpoints (at text); INSERT INTO checkpoints VALUES ('')"
 
+const upsertOne = (sql: pg.PoolClient, { entity, payload }: Change) =>
+  sql.query({ name: 'one', text: UPSERT, values: [entity, centsOf(payload)] })
+
 export const upsertEach: ApplyAll = async (sql, events) => {
-  for (const { entity, payload } of events)
-    await sql.query({ name: 'one', text: UPSERT, values: [entity, centsOf(payload)] })
+  for (const event of events) await upsertOne(sql, event)
 }
 
 export const upsertAll: ApplyAll = (sql, events) => {
@@ -36,13 +38,17 @@ export const upsertAll: ApplyAll = (sql, events) => {
   return sql.query({ name: 'all', text: UPSERT_ALL, values })
 }
 
-let revision = 0
+let revisions = 0
 
-/** Each start rebuilds the table. */
-const common = () => ({ name: 'carts', revision: ++revision, remove: 'rebuild' }) as const
+/** Unless it names a revision, each start rebuilds the table. */
+const common = (revision = ++revisions) => ({ name: 'carts', revision, remove: 'rebuild' }) as const
+const reset = (sql: pg.PoolClient) => sql.query(RESET)
 
-export const intoPostgres: Start<pg.Pool> = (store, pool) =>
-  projectInto(store, pool, { ...common(), reset: (sql) => sql.query(RESET), applyBatch: upsertAll })
+export const intoPostgres = (store: Store, pool: pg.Pool, revision?: number) =>
+  projectInto(store, pool, { ...common(revision), reset, applyBatch: upsertAll })
+
+export const eachIntoPostgres: Start<pg.Pool> = (store, pool) =>
+  projectInto(store, pool, { ...common(), reset, apply: upsertOne })
 
 export const intoSqlite: Start<Database> = (store, database) =>
   projectInto(store, database, {

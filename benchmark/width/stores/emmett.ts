@@ -1,10 +1,37 @@
 // The shop on Emmett's event stores.
 import type { EventStore } from '@event-driven-io/emmett'
-import type { Emmett } from '../../sql/emmett.js'
+import type pg from 'pg'
 import { peer, type Setting } from '../setting.js'
 import { type Cart, cart, decide, retrying, type Shop, type ShopEvent } from '../shop.js'
 
 export const EMMETT = '@event-driven-io/emmett-postgresql'
+
+interface Context {
+  readonly connection: { readonly client: pg.PoolClient }
+}
+
+interface Message {
+  readonly data: unknown
+  readonly metadata: { readonly streamName: string }
+}
+
+/** The part of the package that is used here. */
+export interface Emmett {
+  getPostgreSQLEventStore(
+    connectionString: string,
+    options?: object,
+  ): EventStore & {
+    readonly schema: { migrate(): Promise<unknown> }
+    close(): Promise<void>
+  }
+  postgreSQLProjection(definition: {
+    name: string
+    canHandle: string[]
+    truncate(context: Context): Promise<unknown>
+    handle(events: Message[], context: Context): Promise<void>
+  }): unknown
+  rebuildPostgreSQLProjections(options: object): { start(): Promise<void>; close(): Promise<void> }
+}
 
 const fold = {
   initialState: cart.initial,
