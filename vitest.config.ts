@@ -50,7 +50,7 @@ const WRITING_TESTS = filesOf({
   problems: 'lasting-problems problems',
   schemas: 'missing-fields',
   sql: 'batches projections replays',
-  transfer: 'import-old-shapes',
+  transfer: 'import-old-shapes lines',
 })
 const OVER_RPC = {
   shared: [

@@ -10,6 +10,7 @@ import {
   verifyLinks,
 } from '../../index.js'
 import { connect as connectHttp } from '../../src/client/index.js'
+import { rowOfEvent } from '../../src/core/read/event.js'
 import { recordOf } from '../../src/kurrent/events.js'
 import { writeEvent } from '../../src/server/eventfold/events.js'
 import { ProtoWriter } from '../../src/server/grpc/protobuf.js'
@@ -56,8 +57,8 @@ describe.each([false, true])('the server of a program with shared: %s', (shared)
         await rejected(taking, 'ERR_CONDITION_FAILED')
         expect(await client.query(NEW).count()).toBe(1)
         await expect(client.query(ON_PLAN).count()).rejects.toThrow('upcast.writes')
+        expect((await client.latest(entity))?.payload).toEqual({ mail: 'x', email: 'x' })
       }
-      expect((await remote.latest(entity))?.payload).toEqual({ mail: 'x', email: 'x' })
     }
     await using client = await Store.connect(url, { token: admin })
     await client.redact(entity, { members: ['email'] })
@@ -122,14 +123,17 @@ test('subscribers share an encoded event until a rename changes it', async () =>
   const path = await recorded({})
   const followers = new Followers()
   for (const _ of [1, 2]) followers.add(new AbortController())
-  const write = vi.fn(() => '')
+  const messages = []
   for (const options of [{}, { formerly }]) {
     const store = await openStore(path, options)
-    for (const _ of [1, 2])
-      followers.messageOf((await store.stream(entity).first()) as RecordedEvent, false, write)
+    const event = (await store.stream(entity).first()) as RecordedEvent
+    messages.push(followers.messageOf(event, false))
+    const encoding = vi.spyOn(rowOfEvent(event)[0], 'record')
+    expect(followers.messageOf(event, false)).toBe(messages.at(-1))
+    expect(encoding).not.toHaveBeenCalled()
     await store.close()
   }
-  expect(write).toHaveBeenCalledTimes(2)
+  expect(messages.map((message) => `${message}`.includes('"email"'))).toEqual([false, true])
 })
 
 test('both gRPC protocols send every name', async () => {

@@ -3,7 +3,7 @@
 import { PAYLOAD_KIND } from '../core/addon/layouts.js'
 import { clock } from '../core/codec/clock.js'
 import { kindOf } from '../core/codec/payload.js'
-import { writeLine } from '../transfer/ndjson.js'
+import { writeLine } from '../transfer/lines.js'
 import { renamedPayload } from '../transfer/served-payload.js'
 import type { RecordedEvent } from '../types/index.js'
 import { type Cell, Table } from './table.js'

@@ -1,6 +1,7 @@
 // Converts between events and CloudEvents 1.0 in JSON. The fact maps to `type`, the entity to `subject`, the scope to
 // `source`, and the clock to `time`. Whatever these cannot hold goes into extension attributes.
 import { isUtf8 } from 'node:buffer'
+import { jsonLine } from '../core/addon/binding.js'
 import { METADATA_KIND, PAYLOAD_KIND } from '../core/addon/layouts.js'
 import { parseExact } from '../core/codec/exact-numbers.js'
 import { InputError, tooDeep } from '../core/codec/input-error.js'
@@ -22,7 +23,6 @@ import {
   clockOfTime,
   type ImportedEvent,
   isJsonType,
-  jsonLine,
   ofExport,
   readableType,
   textOf,
@@ -152,7 +152,7 @@ function metadataAttribute(metadata: Bytes, kind: number): Record<string, string
 
 function dataMember(payload: Bytes, kind: number, contentType: string): string {
   let text: string | undefined
-  if (kind === PAYLOAD_KIND.json) text = jsonLine(payload)
+  if (kind === PAYLOAD_KIND.json) text = jsonLine(payload) ?? undefined
   else if (kind === PAYLOAD_KIND.text && isUtf8(payload)) {
     text = stringifyJson(textOf(payload))
     // Other programs expect JSON for every type that ends in `json`. A JSON string is written as base64, because an

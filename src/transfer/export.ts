@@ -12,6 +12,7 @@ import { dataKeys, personalData } from '../personal/hook.js'
 import { isUndecryptable } from '../personal/read/undecryptable.js'
 import type { RecordedEvent, Transferred } from '../types/index.js'
 import { FORMATS } from './formats.js'
+import { bytesOf, framed, type Piece, sizeOf } from './lines.js'
 import type { exportOptions } from './options.js'
 import { ProgressReport } from './progress.js'
 import { decryptedFields, eventsOfSubject } from './subject-export.js'
@@ -19,7 +20,7 @@ import { writeTo } from './target.js'
 import { untilStopped } from './until-stopped.js'
 
 // Lines are collected up to about this length before they are written.
-const CHUNK_CHARACTERS = 256 * 1024
+const CHUNK_BYTES = 256 * 1024
 
 const INCOMPLETE =
   'Events that the export may match have expired or were lost, so a store that imports it would compute wrong states. To move the store, make a backup. To export the remaining events, pass partial: true (--partial).'
@@ -56,12 +57,13 @@ export async function exportEvents(
       : (event: RecordedEvent) => writeChanged(event, decryptedFields(event))
 
   async function* chunks(): AsyncGenerator<Buffer, void> {
-    let lines = ''
+    const lines: Piece[] = []
+    let size = 0
     const flush = (): Buffer => {
-      const chunk = Buffer.from(lines)
+      const chunk = bytesOf(lines.splice(0))
       progress.bytes += chunk.length
       progress.step()
-      lines = ''
+      size = 0
       return chunk
     }
     for await (const events of query.batches()) {
@@ -71,13 +73,15 @@ export async function exportEvents(
           : events
       for (const event of wanted) {
         try {
-          lines += `${write(event)}\n`
+          const line = framed('', write(event), '\n')
+          lines.push(line)
+          size += sizeOf(line)
           progress.events++
         } catch (error) {
           if (!isUndecryptable(error, event)) throw error
           skipped++
         }
-        if (lines.length >= CHUNK_CHARACTERS) yield flush()
+        if (size >= CHUNK_BYTES) yield flush()
         if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
       }
       progress.share = ((events.at(-1)?.position ?? 0) + 1) / (head + 1)

@@ -1,16 +1,14 @@
 // The interface of the export formats, and the code that they share.
 
-import { isUtf8 } from 'node:buffer'
 import { JSON_ENVELOPE_TYPE } from '../core/codec/envelope-type.js'
 import { InputError } from '../core/codec/input-error.js'
 import { JsonText } from '../core/codec/json.js'
-import { isJson, isTooDeep } from '../core/codec/json-scanner.js'
 import { BYTES_TYPE, DECLARED_JSON, JSON_TYPE, kindOf } from '../core/codec/payload.js'
 import { whyUnreadable } from '../core/codec/unreadable.js'
 import { uuidFrom } from '../core/codec/uuid.js'
 import { describe } from '../core/errors/describe.js'
 import { MAX_BYTES_OF } from '../core/limits.js'
-import { parseJson, stringifyJson } from '../core/loop/platform.js'
+import { stringifyJson } from '../core/loop/platform.js'
 import type { StoredFields } from '../core/read/event.js'
 import { REDACTED_TAG } from '../core/system-events.js'
 import { isUint8 } from '../core/validate/bytes.js'
@@ -19,13 +17,13 @@ import type { Fields } from '../core/validate/options.js'
 import { readTime, type TextTime } from '../core/validate/time.js'
 import { splitJson } from '../personal/codec/envelope.js'
 import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
-import { inOneLine } from './json-text.js'
+import type { Piece } from './lines.js'
 
 export interface TransferFormat {
   /** Serialises an event as one line, without the line break. */
-  write(event: RecordedEvent): string
+  write(event: RecordedEvent): Piece
   /** Like `write`, but with other content than the stored one, so it omits the chain hashes. */
-  writeChanged(event: RecordedEvent, content: StoredFields): string
+  writeChanged(event: RecordedEvent, content: StoredFields): Piece
   /** Returns a function that converts the events of one file. It must be called in file order. */
   reader(): (value: object, json: string) => ImportedEvent
 }
@@ -98,30 +96,6 @@ export function readableType({ contentType, payload }: Fields<'contentType' | 'p
   if (contentType === JSON_TYPE) return DECLARED_JSON
   const type = `${BYTES_TYPE}; declared=${stringifyJson(contentType)}`
   return Buffer.byteLength(type) <= MAX_BYTES_OF.contentType ? type : BYTES_TYPE
-}
-
-/**
- * Up to this size, JSON is validated with `JSON.parse()`, which beats the scanner on long strings, but is far slower on
- * many values.
- */
-const PARSED_BYTES = 64 * 1024
-
-/** Returns stored JSON as one line, or undefined if the bytes are not JSON that an import would accept. */
-export function jsonLine(bytes: Bytes): string | undefined {
-  if (!isUtf8(bytes)) return undefined
-  const text = textOf(bytes)
-  const isValid =
-    bytes.length > PARSED_BYTES ? isJson(bufferOf(bytes)) : !isTooDeep(bytes) && parses(text)
-  return isValid ? inOneLine(text) : undefined
-}
-
-function parses(text: string): boolean {
-  try {
-    parseJson(text)
-    return true
-  } catch {
-    return false
-  }
 }
 
 export function textOf(bytes: Bytes): string {

@@ -1,12 +1,13 @@
 // The formats of exports and imports, keyed by the value of the option `format`.
 import { cloudEventOf, cloudEventReader, writeStoredCloudEvent } from './cloud-events.js'
 import type { TransferFormat } from './format.js'
-import { lineReader, openLine, writeStoredLine } from './ndjson.js'
+import { lineOf } from './lines.js'
+import { lineReader } from './ndjson.js'
 
 export const FORMATS: Readonly<Record<'ndjson' | 'cloudevents', TransferFormat>> = {
   ndjson: {
-    write: writeStoredLine,
-    writeChanged: (_, content) => `${openLine(content)}}`,
+    write: (event) => lineOf(event, 'stored'),
+    writeChanged: lineOf,
     reader: lineReader,
   },
   cloudevents: {

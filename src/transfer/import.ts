@@ -32,7 +32,8 @@ import type { ImportedEvent } from './format.js'
 import { FORMATS } from './formats.js'
 import { Importer } from './importer.js'
 import { LARGE_EVENT_BYTES, parseLargeEvent } from './large-event.js'
-import { lineReader, writeStoredLine } from './ndjson.js'
+import { writeLine } from './lines.js'
+import { lineReader } from './ndjson.js'
 import type { CheckedTransfer } from './options.js'
 import { asPersonal } from './personal-import.js'
 import { ProgressReport } from './progress.js'
@@ -131,7 +132,7 @@ function eventReader(
 
   function readObject(value: unknown): ImportedEvent {
     if (typeof value === 'object' && value !== null && isStoredEvent(value)) {
-      const json = writeStoredLine(value)
+      const json = writeLine(value, 'stored')
       return readLine(parseJson(json) as object, json)
     }
     if (!isRecord(value)) throw new InputError(`an event must be an object, not ${describe(value)}`)

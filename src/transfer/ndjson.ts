@@ -1,33 +1,27 @@
-// The NDJSON format, in which each line is the `toJSON()` of one event.
-import { isUtf8 } from 'node:buffer'
-import { METADATA_KIND, PAYLOAD_KIND } from '../core/addon/layouts.js'
+// Reads the NDJSON format, in which each line is the `toJSON()` of one event. lines.ts writes it.
+import { PAYLOAD_KIND } from '../core/addon/layouts.js'
 import { InputError } from '../core/codec/input-error.js'
 import { JsonText } from '../core/codec/json.js'
 import { kindOf } from '../core/codec/payload.js'
 import { isRecord } from '../core/errors/describe.js'
 import { stringifyJson } from '../core/loop/platform.js'
-import { type StoredFields, storedFields } from '../core/read/event.js'
 import { isUint8 } from '../core/validate/bytes.js'
 import { clockBytes, nsOfClock } from '../core/validate/clock.js'
 import { suggest } from '../core/validate/suggestion.js'
 import { NS_PER_MS } from '../core/validate/time.js'
-import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
+import type { Bytes, NewEvent } from '../types/index.js'
 import { isCloudEvent } from './cloud-events.js'
 import { contentIds, hasId } from './content-id.js'
 import {
-  base64Of,
   bytesOfBase64,
   clockOfTime,
   type ImportedEvent,
   isJsonType,
-  jsonLine,
   ofExport,
   readableType,
-  textOf,
   typeOfCopy,
 } from './format.js'
-import { inOneLine, memberTexts } from './json-text.js'
-import { renamedPayload } from './served-payload.js'
+import { memberTexts } from './json-text.js'
 
 /** The members that an import keeps. */
 const IMPORTED_MEMBERS = [
@@ -55,72 +49,6 @@ const ASSIGNED_MEMBERS = [
 /** The members that say whether `{"base64": ...}` is bytes or JSON, where the default reading would be wrong. */
 const MARKER_MEMBERS = ['payloadIs', 'metadataIs']
 const EXPORT_MEMBERS = [...ASSIGNED_MEMBERS, ...MARKER_MEMBERS]
-
-/** Matches JSON that may be an object with a member `base64`, even if that name is written with escapes. */
-const LOOKS_LIKE_BYTES = /^\s*\{\s*"(?:base64"|[^"]*\\)/
-
-/** Serialises an event like its `toJSON()`, but keeps the stored text of the payload and metadata. */
-export function writeStoredLine(event: RecordedEvent): string {
-  return closedLine(storedFields(event), '')
-}
-
-/** Like `writeStoredLine()`, but a renamed field has all its names. The stored payload is then in the member `stored`. */
-export function writeLine(event: RecordedEvent): string {
-  return servedLine(storedFields(event), renamedPayload(event), '')
-}
-
-/** Like `writeLine()`, but adds the stored text as `payloadText` if the line's JSON payload has another text. */
-export function writeExactLine(event: RecordedEvent): string {
-  const [stored, renamed] = [storedFields(event), renamedPayload(event)]
-  const { kind, payload } = stored
-  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length)
-  const hasBreaks = kind === PAYLOAD_KIND.json && (bytes.includes(0x0a) || bytes.includes(0x0d))
-  const text = (hasBreaks || renamed !== undefined) && textValue(payload)
-  return servedLine(stored, renamed, text ? `,"payloadText":${text}` : '')
-}
-
-function servedLine(stored: StoredFields, renamed: Bytes | undefined, members: string): string {
-  if (renamed === undefined) return closedLine(stored, members)
-  const original = payloadMember(stored.payload, stored.kind).slice(1)
-  return closedLine({ ...stored, payload: renamed }, `,"stored":{${original}}${members}`)
-}
-
-function closedLine(stored: StoredFields, members: string): string {
-  const { link, previousLink } = stored.fields
-  return `${openLine(stored)}${members},"link":"${link}","previousLink":"${previousLink}"}`
-}
-
-/** Serialises an event without its chain hashes and the closing brace. */
-export function openLine({ fields, kind, payload, metadataKind, metadata }: StoredFields): string {
-  const { link: _, previousLink: __, ...first } = fields
-  let line = stringifyJson(first).slice(0, -1)
-  if (kind !== PAYLOAD_KIND.none) line += payloadMember(payload, kind)
-  if (metadataKind !== METADATA_KIND.none) line += metadataMember(metadata, metadataKind)
-  return line
-}
-
-function payloadMember(payload: Bytes, kind: number): string {
-  if (kind === PAYLOAD_KIND.bytes) return `,"payload":${bytesValue(payload)}`
-  const text = kind === PAYLOAD_KIND.json ? jsonLine(payload) : textValue(payload)
-  // The bytes are not valid for the content type.
-  if (text === undefined) return `,"payload":${bytesValue(payload)},"payloadIs":"bytes"`
-  return `,"payload":${text}`
-}
-
-function metadataMember(metadata: Bytes, kind: number): string {
-  if (kind === METADATA_KIND.bytes) return `,"metadata":${bytesValue(metadata)}`
-  const text = textOf(metadata)
-  const mark = LOOKS_LIKE_BYTES.test(text) ? ',"metadataIs":"json"' : ''
-  return `,"metadata":${inOneLine(text)}${mark}`
-}
-
-function bytesValue(bytes: Bytes): string {
-  return `{"base64":"${base64Of(bytes)}"}`
-}
-
-function textValue(bytes: Bytes): string | undefined {
-  return isUtf8(bytes) ? stringifyJson(textOf(bytes)) : undefined
-}
 
 type Line = { readonly [member: string]: unknown }
 

@@ -362,6 +362,31 @@ layouts! {
         LENGTH = 12,
         BYTES = 16,
     }
+    /// The header of an event that is to be written as a line of JSON. It is followed by the record with its length, by
+    /// entity, fact, scope, tags and content type (a text each), and perhaps by another payload with its length. Before,
+    /// between and after such events stand texts, which are written unchanged.
+    line: usize {
+        /// An f64, like the next field.
+        POSITION = 0,
+        RECORDED_AT_US = 8,
+        /// A u8, like the next two fields.
+        FLAGS = 16,
+        PAYLOAD_KIND = 17,
+        TAG_COUNT = 18,
+        /// 32 bytes.
+        PREVIOUS_LINK = 19,
+        BYTES = 51,
+    }
+    /// Flags of a line.
+    line_flag: u8 {
+        REDACTED = 1,
+        /// The line gets the stored text as `payloadText`, if its JSON payload has another text.
+        EXACT = 2,
+        /// The other payload has all names of renamed fields. The stored one goes into the member `stored`.
+        RENAMED = 4,
+        /// The other payload replaces the stored one, so the line has no links.
+        CHANGED = 8,
+    }
     /// The header of a list of names or deletions, which begins like that of a batch. Rows follow.
     list: usize {
         COUNT = 0,

@@ -30,6 +30,7 @@ mod glibc;
 mod identity;
 mod indexes;
 pub mod integrity;
+pub mod lines;
 pub mod links;
 pub mod locking;
 pub mod objects;

@@ -2,7 +2,7 @@
 
 import { printable } from '../../core/errors/printable.js'
 import { indented } from '../../transfer/json-text.js'
-import { writeLine } from '../../transfer/ndjson.js'
+import { writeLine } from '../../transfer/lines.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { wrap } from '../text.js'
 import type { BrowserPage } from './view.js'

@@ -922,6 +922,8 @@ export interface Addon {
   finishRestore(directory: string, point: NativePoint): Promise<void>
   /** Whether a token's limits cover an entity. */
   isEntityWithin(limits: Uint8Array, entity: string): boolean
+  /** Returns a stored payload as one line, or null if it is not JSON that an append would accept. */
+  jsonLine(payload: Uint8Array): string | null
   /** Returns the 8 bytes that identify a key. */
   keyId(key: Uint8Array): Uint8Array
   /**
@@ -1037,6 +1039,8 @@ export interface Addon {
   ): void
   /** Returns the addon's version, which must equal the package's. */
   version(): string
+  /** Writes texts and events that are packed as the layout `LINE` describes. */
+  writeLines(packed: Uint8Array): Buffer
   /** Fills `out` with the first bytes of the keyed BLAKE3 hash of `bytes`. The two must not overlap. */
   writeMac(key: Uint8Array, bytes: Uint8Array, out: Uint8Array): void
 }

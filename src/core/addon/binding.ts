@@ -30,6 +30,8 @@ export const {
   deriveKey,
   writeMac,
   linkOf,
+  writeLines,
+  jsonLine,
   lendSlab,
   version,
   outputIsClosed,

@@ -384,6 +384,35 @@ export const STRING_ROW = {
   bytes: 16,
 } as const
 
+/**
+ * The header of an event that is to be written as a line of JSON. It is followed by the record with its length, by
+ * entity, fact, scope, tags and content type (a text each), and perhaps by another payload with its length. Before,
+ * between and after such events stand texts, which are written unchanged.
+ */
+export const LINE = {
+  /** An f64, like the next field. */
+  position: 0,
+  recordedAtUs: 8,
+  /** A u8, like the next two fields. */
+  flags: 16,
+  payloadKind: 17,
+  tagCount: 18,
+  /** 32 bytes. */
+  previousLink: 19,
+  bytes: 51,
+} as const
+
+/** Flags of a line. */
+export const LINE_FLAG = {
+  redacted: 1,
+  /** The line gets the stored text as `payloadText`, if its JSON payload has another text. */
+  exact: 2,
+  /** The other payload has all names of renamed fields. The stored one goes into the member `stored`. */
+  renamed: 4,
+  /** The other payload replaces the stored one, so the line has no links. */
+  changed: 8,
+} as const
+
 /** The header of a list of names or deletions, which begins like that of a batch. Rows follow. */
 export const LIST = {
   count: 0,

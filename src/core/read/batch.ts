@@ -335,6 +335,13 @@ export class EventBatch {
     return this.slice(this.#u32(row + ROW.payloadOffset) - length, length)
   }
 
+  /** Returns a view of an event's record, which must not reach the program. */
+  record(row: number): Uint8Array {
+    const start = this.#u32(row + ROW.record)
+    const end = this.#u32(row + ROW.payloadOffset) + this.#u32(row + ROW.payloadLength)
+    return new Uint8Array(this.#buffer, this.#byteOffset + start, end - start)
+  }
+
   link(row: number): Bytes {
     return this.slice(this.#u32(row + ROW.record) + RECORD.link, LINK_BYTES)
   }
@@ -441,10 +448,10 @@ export class EventBatch {
     if (copy !== undefined) return copy
     const record = this.#u32(row + ROW.record)
     const payload = this.#u32(row + ROW.payloadOffset)
-    const length = payload + this.#u32(row + ROW.payloadLength) - record
-    const rowsAt = BATCH.bytes + length
+    const content = this.record(row)
+    const rowsAt = BATCH.bytes + content.length
     const bytes = new Uint8Array(rowsAt + ROW.bytes + LINK_BYTES)
-    bytes.set(this.#bytes.subarray(record, record + length), BATCH.bytes)
+    bytes.set(content, BATCH.bytes)
     bytes.set(this.#bytes.subarray(row, row + ROW.bytes), rowsAt)
     bytes.set(this.previousLink(row), rowsAt + ROW.bytes)
     const view = new DataView(bytes.buffer)

@@ -80,7 +80,7 @@ export let payloadBeforeUpcast: (event: RecordedEvent) => unknown
 /** Returns the key that an encrypted event was read with. */
 export let attachedKey: (event: RecordedEvent) => EventKey | undefined
 export let setKeyOfEvent: (event: RecordedEvent, key: EventKey) => void
-/** Returns the batch and the row of an event, for the payload hook. */
+/** Returns the batch and the row of an event, for code that needs its bytes. */
 export let rowOfEvent: (event: RecordedEvent) => readonly [batch: EventBatch, row: number]
 
 /** Decrypts a payload with the key that its event was read with, and returns its content type and bytes. */

@@ -1,6 +1,7 @@
 // Checks whether an append that the store reports as a duplicate really has the same events. The store compares only
 // their ids, facts and payloads, and under an idempotency key nothing.
 
+import { jsonLine } from '../../core/addon/binding.js'
 import { PAYLOAD_KIND } from '../../core/addon/layouts.js'
 import { isSamePayload, runSteps, sentEventOf } from '../../core/append/repeated-payload.js'
 import { comparerOf } from '../../core/append/repeats.js'
@@ -11,7 +12,6 @@ import { TetralogError } from '../../core/errors/errors.js'
 import { storedBytes, storedFields } from '../../core/read/event.js'
 import { programSchemas } from '../../schemas/payloads/payload-schemas.js'
 import { contextOf, type Store } from '../../store.js'
-import { jsonLine } from '../../transfer/format.js'
 import { withoutSpaces } from '../../transfer/json-text.js'
 import type { AppendOptions, Bytes, NewEvent, Receipt, RecordedEvent } from '../../types/index.js'
 import { outputsOf } from './schema-outputs.js'
@@ -120,5 +120,5 @@ function isSameValue(given: unknown, stored: Bytes): boolean {
   const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.length)
   if (!(given instanceof JsonText)) return bytes.equals(Buffer.from((given ?? '') as string))
   const line = jsonLine(stored)
-  return line !== undefined && withoutSpaces(line) === withoutSpaces(given.rawJSON)
+  return line !== null && withoutSpaces(line) === withoutSpaces(given.rawJSON)
 }

@@ -7,10 +7,11 @@ import { readInTurns } from '../../core/read/read-turns.js'
 import { subscribeOptions } from '../../core/subscribe/options.js'
 import { eventsMissed, missedIn, missedUpTo } from '../../core/subscribe/subscription.js'
 import { writeCloudEvent } from '../../transfer/cloud-events.js'
+import { framed, type Piece } from '../../transfer/lines.js'
 import type { Filter, RecordedEvent, SubscribeOptions, Subscription } from '../../types/index.js'
 import { httpErrorOf, stopping } from '../core/problem-details.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
-import { lineWriterOf } from './event-lines.js'
+import { lineFormOf } from './event-lines.js'
 import { filterOf, matchOf } from './filters.js'
 import { countOf, flagOf } from './parameters.js'
 import { type PumpSource, pump } from './pump.js'
@@ -21,7 +22,7 @@ import type { HttpCall } from './route.js'
 interface Messages {
   /** Set if the messages cannot say that events were missed. */
   readonly missedCheck?: MissedCheck
-  event(event: RecordedEvent, subscription: Subscription): string
+  event(event: RecordedEvent, subscription: Subscription): Piece
   /** Follows a batch. `isEmpty` says that the position has moved without a match. */
   afterBatch(subscription: Subscription, isEmpty: boolean): string
 }
@@ -64,7 +65,7 @@ export async function followPosted(call: HttpCall): Promise<void> {
     FILTERED_BODY,
   )
   subscribeOptions(start)
-  const write = lineWriterOf(call.exchange)
+  const form = lineFormOf(call.exchange)
   const reported = new WeakMap<Subscription, number>()
   const newlyMissed = (subscription: Subscription, total: number): number => {
     const before = reported.get(subscription) ?? 0
@@ -75,10 +76,8 @@ export async function followPosted(call: HttpCall): Promise<void> {
   await follow(call, matchOf(match) as Filter, start as SubscribeOptions, {
     event(event, subscription) {
       const missed = newlyMissed(subscription, missedUpTo(subscription, event.position))
-      return (
-        (missed > 0 ? progress({ missed }) : '') +
-        call.followers.messageOf(event, call.isLimited, write)
-      )
+      const message = call.followers.messageOf(event, call.isLimited, form)
+      return missed > 0 ? framed(progress({ missed }), message, '') : message
     },
     afterBatch(subscription) {
       const { checkpoint, live, missed } = subscription

@@ -2,6 +2,7 @@
 
 import { stringifyJson } from '../../core/loop/platform.js'
 import { resultBudget } from '../../core/loop/turn-budget.js'
+import { bytesOf, type Piece, sizeOf } from '../../transfer/lines.js'
 import { type IsTaken, sendWithBackpressure } from '../core/backpressure.js'
 import { type HttpExchange, SLICE_BYTES } from './exchange.js'
 
@@ -11,7 +12,7 @@ const STALLED_MS = 50
 export interface PumpSource<T> {
   /** Begins a read after the last item that was passed to `textOf`. */
   read(): AsyncIterable<readonly T[]>
-  textOf(item: T): string
+  textOf(item: T): Piece
   /** Estimates the size of an item's text. Only needed for items that may be large. */
   bytesOf?(item: T): number
   /** Returns the text for a batch without items. */
@@ -57,19 +58,20 @@ async function pumpUntilStall<T>(
     if (exchange.isAbandoned) break
     if (!exchange.hasBegun) begin()
     if (exchange.method === 'HEAD') break
-    let text = items.length === 0 ? (source.textOfNone?.() ?? '') : ''
     let at = 0
     do {
-      while (at < items.length && text.length < SLICE_BYTES / 2 && !source.isDone?.()) {
+      const pieces: Piece[] = items.length === 0 ? [source.textOfNone?.() ?? ''] : []
+      for (let size = 0; at < items.length && size < SLICE_BYTES / 2 && !source.isDone?.();) {
         const bytes = source.bytesOf?.(items[at] as T) ?? 0
         if (!exchange.hasRoomFor(bytes)) {
-          if (text === '') return bytes
+          if (size === 0) return bytes
           break
         }
-        text += source.textOf(items[at++] as T)
+        const piece = source.textOf(items[at++] as T)
+        pieces.push(piece)
+        size += sizeOf(piece)
       }
-      const written = exchange.write(text)
-      text = ''
+      const written = exchange.write(bytesOf(pieces))
       if (!(await isTaken(written)) || exchange.isAbandoned || source.isDone?.()) return undefined
       if (at < items.length && resultBudget.isSpent()) await resultBudget.nextTurn(exchange.turns)
     } while (at < items.length)

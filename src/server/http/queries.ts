@@ -9,9 +9,10 @@ import { checkWindow, queryWindow, type Window } from '../../core/read/window.js
 import { entityNames } from '../../core/validate/entity-name.js'
 import type { Fields } from '../../core/validate/options.js'
 import { contextOf } from '../../store.js'
+import { framed, lineOf, type Piece } from '../../transfer/lines.js'
 import type { Filter, Query, QueryOptions, Reading, RecordedEvent } from '../../types/index.js'
 import { FILTERED_BODY, readObject } from './bodies.js'
-import { lineWriterOf } from './event-lines.js'
+import { lineFormOf } from './event-lines.js'
 import type { HttpExchange } from './exchange.js'
 import { dateOf, matchOf, withHexClocks } from './filters.js'
 import { pump } from './pump.js'
@@ -42,11 +43,11 @@ export async function sendLines(
 ): Promise<void> {
   // Keep only these fields, because the event itself would keep its whole batch in memory while the client stalls.
   let last: LastSent | undefined
-  const writeLine = lineWriterOf(exchange)
-  const textOf = (event: RecordedEvent): string => {
+  const form = lineFormOf(exchange)
+  const textOf = (event: RecordedEvent): Piece => {
     const { position, version, entity } = event
     last = { position, version, entity, count: (last?.count ?? 0) + 1 }
-    return `${writeLine(event)}\n`
+    return framed('', lineOf(event, form), '\n')
   }
   const begin = () => exchange.begin(200, { 'content-type': NDJSON, ...headers })
   await pump(exchange, { read: () => read(last), bytesOf: contentBytes, textOf }, begin)

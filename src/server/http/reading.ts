@@ -9,7 +9,7 @@ import { oneOf } from '../../core/validate/options.js'
 import { traceLineage } from '../../lineage/lineage.js'
 import { contextOf } from '../../store.js'
 import { writeCloudEvent } from '../../transfer/cloud-events.js'
-import { writeLine } from '../../transfer/ndjson.js'
+import { bytesOf, framed, lineOf, type Piece } from '../../transfer/lines.js'
 import type { Checkpoint, Reading, ReadOptions, RecordedEvent } from '../../types/index.js'
 import { HttpError, httpErrorOf } from '../core/problem-details.js'
 import { binaryOf, CLOUD_EVENT, CLOUD_EVENTS } from './cloud-events.js'
@@ -61,8 +61,10 @@ async function sendItems<T>(
 ): Promise<void> {
   const isList = type !== NDJSON
   let count = 0
-  const textOf = (item: T): string =>
-    isList ? `${count++ === 0 ? '[' : ','}\n${items.textOf(item)}` : `${items.textOf(item)}\n`
+  const textOf = (item: T): Piece =>
+    isList
+      ? framed(count++ === 0 ? '[\n' : ',\n', items.textOf(item), '')
+      : framed('', items.textOf(item), '\n')
   const headers = { 'content-type': type, vary: 'accept', ...more }
   try {
     await pump(exchange, { ...items, textOf }, () => exchange.begin(200, headers))
@@ -120,7 +122,7 @@ async function sendEvents(
   const type = formatOf(parameters)
     ? CLOUD_EVENTS
     : preferred(exchange, [NDJSON, JSON_TYPE, CLOUD_EVENTS])
-  const write = type === CLOUD_EVENTS ? writeCloudEvent : writeLine
+  const write = type === CLOUD_EVENTS ? writeCloudEvent : lineOf
   const backwards = flagOf(parameters, 'backwards')
   let limit = countOf(parameters, 'limit')
   const headers = { 'tetralog-head': asOf, ...(etag && { etag }) }
@@ -211,7 +213,7 @@ export async function readLineage(call: HttpCall): Promise<void> {
     bytesOf: contentBytes,
     textOf(event) {
       sent.add(event.position)
-      return `${sent.size > 1 ? ',' : ''}\n${writeLine(event)}`
+      return framed(sent.size > 1 ? ',\n' : '\n', lineOf(event), '')
     },
   }
   await pump(exchange, source, () => {
@@ -256,9 +258,9 @@ async function sendEvent(
 export async function readEvent(call: HttpCall): Promise<void> {
   const { exchange, parameters } = call
   const type = formatOf(parameters) ? CLOUD_EVENT : preferred(exchange, [JSON_TYPE, CLOUD_EVENT])
-  const write = type === CLOUD_EVENT ? writeCloudEvent : writeLine
+  const write = type === CLOUD_EVENT ? writeCloudEvent : lineOf
   const headers = { 'content-type': type, vary: 'accept' }
-  await sendEvent(call, (event) => ({ headers, body: Buffer.from(`${write(event)}\n`) }))
+  await sendEvent(call, (event) => ({ headers, body: bytesOf([write(event), '\n']) }))
 }
 
 export const readPayload = (call: HttpCall): Promise<void> => sendEvent(call, binaryOf)

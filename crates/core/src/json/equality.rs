@@ -4,15 +4,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::MAX_DEPTH;
 use super::decimal::Decimal;
 use super::scanner::{Scanner, Token};
 
-/// The depth that an append may have. Deeper values are equal only if their bytes are.
-const MAX_DEPTH: usize = 1000;
 /// A longer object or array is replaced by its hash, so that it is not copied once for each level.
 const INLINE_BYTES: usize = 256;
 
-/// Whether two texts are the same JSON value. Invalid JSON equals only the same bytes.
+/// Whether two texts are the same JSON value. JSON that is invalid or too deep equals only the same bytes.
 pub(crate) fn is_same_value(one: &[u8], other: &[u8]) -> bool {
     one == other || canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }

@@ -3,8 +3,8 @@
 //!
 //! Validity and equality follow `JSON.parse`, so a filter agrees with what a JavaScript program
 //! sees when it reads the event. `scanner` tokenises the bytes, `matching` evaluates filters,
-//! `values` extracts values for declared indexes, `members` removes redacted members, and `equality`
-//! compares the payloads of a repeated append.
+//! `values` extracts values for declared indexes, `members` removes redacted members, `equality`
+//! compares the payloads of a repeated append, and `writing` puts JSON on one line.
 
 mod decimal;
 mod equality;
@@ -13,11 +13,16 @@ mod members;
 mod scanner;
 mod text;
 mod values;
+mod writing;
 
 pub(crate) use equality::is_same_value;
 pub use matching::JsonMatch;
 pub(crate) use members::without_members;
 pub(crate) use values::{Scalar, each_value};
+pub(crate) use writing::{has_line_breaks, put_hex, put_string, put_value};
+
+/// The depth that the JSON of an append may have.
+pub(crate) const MAX_DEPTH: usize = 1000;
 
 /// Whether a content type denotes JSON. The package reads payloads of the same types as JSON.
 pub(crate) fn is_json(content_type: &str) -> bool {

@@ -78,6 +78,12 @@ impl<'a> Scanner<'a> {
 
     /// Reads the rest of a value that has begun.
     pub(super) fn finish(&mut self, token: Token<'a>) -> Option<()> {
+        self.finish_within(token, usize::MAX)
+    }
+
+    /// Like [`Scanner::finish`], but fails if the value has more than `max_depth` levels.
+    #[inline(always)]
+    pub(super) fn finish_within(&mut self, token: Token<'a>, max_depth: usize) -> Option<()> {
         // The brackets that close the open values.
         let mut ends: SmallVec<u8, 32> = SmallVec::new();
         let mut next = token;
@@ -86,6 +92,9 @@ impl<'a> Scanner<'a> {
                 Token::Object => ends.push(b'}'),
                 Token::Array => ends.push(b']'),
                 _ => {}
+            }
+            if ends.len() > max_depth {
+                return None;
             }
             let mut is_first = matches!(next, Token::Object | Token::Array);
             let end = loop {

@@ -94,7 +94,7 @@ fn first_special(block: &[u8; 16]) -> Option<usize> {
 }
 
 /// Number of bytes before the next quote, backslash or control character.
-fn plain_len(bytes: &[u8]) -> Option<usize> {
+pub(super) fn plain_len(bytes: &[u8]) -> Option<usize> {
     let is_special = |byte: &u8| *byte < 0x20 || *byte == b'"' || *byte == b'\\';
     // The compiler compares the bytes of a block all at once.
     let is_plain = |block: &&[u8; 16]| !block.iter().fold(false, |any, b| any | is_special(b));
