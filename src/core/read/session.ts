@@ -61,7 +61,6 @@ export class Session {
   readonly #native: Engine
   readonly #addon: NativeStore | undefined
   readonly #selfContainedSource: BatchSource | undefined
-  conversions: KnownConversions
   readonly #decoding: Decoding
   // Holds reads only while they wait, so that an iterator that was dropped can be collected.
   readonly #waiting = new Set<WaitingRead>()
@@ -86,8 +85,7 @@ export class Session {
     this.#addon = wakeUps === undefined ? (native as NativeStore) : undefined
     this.wakeUps = wakeUps ?? new AddonWakeUps(native as NativeStore)
     this.turns = this.#addon && new ReadTurns(true)
-    this.conversions = new KnownConversions(upcast)
-    this.#decoding = { conversions: this.conversions, envelopes: undefined }
+    this.#decoding = { conversions: new KnownConversions(upcast), envelopes: undefined }
     // Windows cannot remove files that are in use, so events must not keep any.
     this.hasSelfContainedBatches =
       this.#addon === undefined || (platform === 'win32' && path !== undefined)
@@ -115,6 +113,15 @@ export class Session {
     await this.#addon?.releaseReplaced()?.catch(() => {})
     for (const weak of this.#holders) if (weak.deref() === undefined) this.#holders.delete(weak)
     this.renewSource()
+  }
+
+  get conversions(): KnownConversions {
+    return this.#decoding.conversions
+  }
+
+  /** Makes filters and events follow the conversions of another session. */
+  protected followConversionsOf({ conversions }: Session): void {
+    this.#decoding.conversions = conversions
   }
 
   /** The process's own options `formerly` and `upcast`. */

@@ -9,7 +9,7 @@ import { TextCache } from './texts.js'
 
 /** How a store turns stored payloads into those that its program reads. It must not refer to the store. */
 export interface Decoding {
-  readonly conversions: KnownConversions
+  conversions: KnownConversions
   envelopes: EnvelopeReader | undefined
 }
 

@@ -39,7 +39,7 @@ export class RestrictedSession extends Session {
       restrictedWakeUps(whole.wakeUps, restriction.packed),
     )
     this.#whole = whole
-    this.conversions = whole.conversions
+    this.followConversionsOf(whole)
     this.turns = turns
     this.restriction = restriction
     this.deletions = deletions
