@@ -37,7 +37,7 @@ const filesOf = (byPart: Record<string, string>): string[] =>
 const WRITING_TESTS = filesOf({
   consumers: `consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming
     dead-letters failing-events own-consumer pull-consumers timers workers`,
-  core: 'as-of call-order checkpoints globs long-numbers meta missed subscribing system-events up-to used-ids',
+  core: 'as-of call-order checkpoints globs long-numbers meta missed shared-reads subscribing system-events up-to used-ids',
   deletion: `compacting compressing deleting erasing-states holds redacting-tags removal-warnings retention
     undoing`,
   folds: `decision-locks executing fold-mistakes loading projecting projection-deletions read-models snapshots

@@ -14,6 +14,7 @@ import { problems } from './workloads/problems.js'
 import { reads } from './workloads/reads.js'
 import { resets } from './workloads/resets.js'
 import { schemas } from './workloads/schemas.js'
+import { subscribers } from './workloads/subscribers.js'
 import { tables } from './workloads/tables.js'
 import { transactions } from './workloads/transactions.js'
 import { transfers } from './workloads/transfers.js'
@@ -34,6 +35,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   transactions,
   reads,
   transfers,
+  subscribers,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

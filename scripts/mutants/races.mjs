@@ -30,6 +30,18 @@ export const races = [
     ],
   },
   {
+    name: 'shared-read-exposes-its-bytes',
+    workload: 'subscribers',
+    mode: 'embedded',
+    edits: [['core/read/batch.ts', 'if (isShared) return new CopyingBatch(bytes, source)', '']],
+  },
+  {
+    name: 'shared-read-passes-undelivered-events',
+    workload: 'subscribers',
+    mode: 'embedded',
+    edits: [['core/subscribe/follower.ts', 'this.#sharedRead?.position ?? ', '']],
+  },
+  {
     name: 'new-order-drops-later-events-of-a-key',
     workload: 'consumers',
     mode: 'embedded',

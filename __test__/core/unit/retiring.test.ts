@@ -3,7 +3,8 @@ import { expect, test, vi } from 'vitest'
 import type { BatchSource } from '../../../src/core/read/batch.js'
 import { retire } from '../../../src/core/read/retiring.js'
 import type { SharedSource } from '../../../src/core/read/source.js'
-import { DeliveredBatches } from '../../../src/core/subscribe/delivered-batches.js'
+import { allSpec } from '../../../src/core/read/spec.js'
+import { DeliveredBatches, packedBatchOf } from '../../../src/core/subscribe/delivered-batches.js'
 import { contextOf } from '../../../src/store.js'
 import { memoryStore } from '../../helpers/stores.js'
 
@@ -24,11 +25,14 @@ test('a batch that could not be copied is detached by a later attempt', async ()
     event,
   }
   const batches = new DeliveredBatches()
-  const delivered = batches.add(source.event(0), failingOnce, false)
+  const read = contextOf(store, 'test').session.native.read(allSpec({ follows: true }, undefined))
+  const delivered = packedBatchOf((await read.next(false)) as Uint8Array, failingOnce, false)
+  read.cancel()
+  batches.add(delivered)
   batches.outdate()
   expect(await batches.detach()).toBe(false)
   expect(await batches.detach()).toBe(true)
-  expect(delivered.copies?.size).toBe(1)
+  expect(delivered.source.copies?.size).toBe(1)
 })
 
 test('a follower whose read outlasts the first ten seconds is still asked to detach its events', {

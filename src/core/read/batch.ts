@@ -42,9 +42,11 @@ function isSelfContained(bytes: Uint8Array): boolean {
 
 /**
  * Wraps a packed batch. The events of a self-contained batch cannot be read from the store again, so their byte fields
- * point into a copy of the batch, which a program may safely transfer.
+ * point into a copy of the batch, which a program may safely transfer. If the bytes are shared with other readers, each
+ * byte field is a copy.
  */
-export function batchOf(bytes: Uint8Array, source: BatchSource): EventBatch {
+export function batchOf(bytes: Uint8Array, source: BatchSource, isShared = false): EventBatch {
+  if (isShared) return new CopyingBatch(bytes, source)
   return isSelfContained(bytes)
     ? new SelfContainedBatch(bytes, source)
     : new EventBatch(bytes, source)

@@ -2,7 +2,6 @@
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Selection } from '../payload-hook.js'
-import type { DecodedBatch } from './batch.js'
 import { decodeEvents } from './event.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
@@ -21,7 +20,7 @@ export function eventRequest<E extends EventType>(
     signal,
     isCurrent,
     spec,
-    decode: (bytes, source) => decodeEvents(bytes, source) as DecodedBatch<RecordedEvent<E>>,
+    decode: decodeEvents as ReadRequest<RecordedEvent<E>>['decode'],
     prepare:
       decrypt === false
         ? hook && ((events) => hook.withholdKeys(events))

@@ -603,8 +603,12 @@ Object.defineProperty(LogEvent, 'lasting', {
 })
 
 /** Decodes a batch of events. */
-export function decodeEvents(bytes: Uint8Array, source: BatchSource): DecodedBatch<RecordedEvent> {
-  const batch = batchOf(bytes, source)
+export function decodeEvents(
+  bytes: Uint8Array,
+  source: BatchSource,
+  isShared?: boolean,
+): DecodedBatch<RecordedEvent> {
+  const batch = batchOf(bytes, source, isShared)
   const { count, last, head } = batch
   // A plain loop, because one that calls a function for each event takes a tenth longer.
   const items = (from: number, to: number): LogEvent[] => {

@@ -33,11 +33,14 @@ export interface ReadRequest<T> {
   readonly session: Session
   readonly limit: number | undefined
   readonly signal: AbortSignal | undefined
+  /** Takes the place of the turns of the signal. */
+  readonly turns?: ReadTurns | undefined
   /** Whether it is a read of the program, for which a node first catches up. */
   readonly isCurrent?: boolean | undefined
   /** Packs the request for the engine. The cursor may pass a different limit, as for `first()`. */
   spec(limit: number | undefined): Uint8Array
-  decode(bytes: Uint8Array, source: BatchSource): DecodedBatch<T>
+  /** `isShared` says that other readers get the same bytes. */
+  decode(bytes: Uint8Array, source: BatchSource, isShared?: boolean): DecodedBatch<T>
   /** Prepares items for delivery, for example by attaching data keys. Returns a promise only if it has to wait. */
   readonly prepare?: ((items: readonly T[]) => Promise<void> | undefined) | undefined
   /**
@@ -278,7 +281,8 @@ export class Cursor<T> implements WaitingRead {
   }
 
   get #turns(): ReadTurns | undefined {
-    return turnsOf(this.#request.signal) ?? this.#request.session.turns
+    const { turns, signal, session } = this.#request
+    return turns ?? turnsOf(signal) ?? session.turns
   }
 
   #inTurn<R>(step: ReadStep<R>): Promise<R> {

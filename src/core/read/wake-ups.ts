@@ -90,7 +90,9 @@ export class AddonWakeUps implements WakeUps {
     if (Number.isNaN(upTo)) return upTo
     if (this.#waiting.size === 0) {
       this.#upTo = upTo
-      this.#timer = setInterval(() => this.#watch(), FOREVER_MS).unref()
+      this.#timer = setInterval(() => this.#watch(), FOREVER_MS)
+      // The followers of a shared read still count while it runs.
+      if (this.#alive === 0) this.#timer.unref()
     }
     this.#waiting.set(waiter.id, waiter)
     this.#notifyAt = Math.min(this.#notifyAt, waiter.notifyAt)

@@ -8,7 +8,15 @@ import type { Bytes } from '../../types/index.js'
 import { type Weak, weakRef } from '../loop/platform.js'
 import { resultBudget } from '../loop/turn-budget.js'
 import type { EnvelopeReader } from '../read/batch.js'
-import { type BatchSource, batchOf, type EventBatch, positionsIn } from '../read/batch.js'
+import {
+  type BatchPart,
+  type BatchSource,
+  batchOf,
+  decodeParts,
+  type EventBatch,
+  type Gap,
+  positionsIn,
+} from '../read/batch.js'
 import type { Convert } from '../read/known-conversions.js'
 import type { Texts } from '../read/texts.js'
 
@@ -71,6 +79,27 @@ class DetachableSource implements BatchSource {
   }
 }
 
+/** A batch of the engine, before a follower decodes its events. Several followers may share it. */
+export interface PackedBatch {
+  readonly bytes: Uint8Array
+  readonly source: BatchSource
+  readonly parts: readonly BatchPart[]
+  readonly gaps: readonly Gap[]
+  /** Set if its events keep files open. */
+  readonly detachable: Weak<DetachableSource> | undefined
+}
+
+export function packedBatchOf(
+  bytes: Uint8Array,
+  source: BatchSource,
+  mayBeCold: boolean,
+): PackedBatch {
+  const { parts, gaps } = decodeParts(bytes)
+  const positions = positionsIn(bytes)
+  const own = positions && new DetachableSource(source, positions, mayBeCold ? bytes : undefined)
+  return { bytes, source: own ?? source, parts, gaps, detachable: own && weakRef(own) }
+}
+
 const alive = (all: readonly Weak<DetachableSource>[]): Weak<DetachableSource>[] =>
   all.filter((weak) => weak.deref() !== undefined)
 
@@ -80,16 +109,10 @@ export class DeliveredBatches {
   #outdated: Weak<DetachableSource>[] = []
   #pruneAt = MIN_PRUNE_SIZE
 
-  /** Returns the source for the events of a packed batch. */
-  add(bytes: Uint8Array, source: BatchSource, mayBeCold: boolean): BatchSource {
-    const positions = positionsIn(bytes)
-    if (positions === undefined) return source
-    const own = new DetachableSource(source, positions, mayBeCold ? bytes : undefined)
-    if (this.#current.push(weakRef(own)) >= this.#pruneAt) {
-      this.#current = alive(this.#current)
-      this.#pruneAt = MIN_PRUNE_SIZE + 2 * this.#current.length
-    }
-    return own
+  add({ detachable }: PackedBatch): void {
+    if (detachable === undefined || this.#current.push(detachable) < this.#pruneAt) return
+    this.#current = alive(this.#current)
+    this.#pruneAt = MIN_PRUNE_SIZE + 2 * this.#current.length
   }
 
   /** Marks all batches so far as outdated, because a compaction has replaced their files. */

@@ -10,18 +10,19 @@ import { fromNative, isBucketUnavailable, isWriterUnavailable } from '../errors/
 import { offAbort, onAbort } from '../loop/abort.js'
 import { wait } from '../loop/platform.js'
 import { isThenable } from '../loop/thenable.js'
-import type { Gap } from '../read/batch.js'
-import { type BatchPart, decodeParts } from '../read/batch.js'
+import { type BatchPart, type DecodedBatch, type Gap, isLast } from '../read/batch.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
 import { beforeRead } from '../read/current.js'
 import { eventRequest } from '../read/event-request.js'
 import { MissedEvents } from '../read/missed.js'
+import { type ReadTurns, turnsOf } from '../read/read-turns.js'
 import { Cursor, type ReadRequest } from '../read/reading.js'
 import type { FileHolder } from '../read/retiring.js'
 import type { Session } from '../read/session.js'
-import { allSpec, querySpec } from '../read/spec.js'
+import { allSpec, packedFilters, querySpec } from '../read/spec.js'
 import type { Waiter } from '../read/wake-ups.js'
-import { DeliveredBatches } from './delivered-batches.js'
+import { DeliveredBatches, type PackedBatch, packedBatchOf } from './delivered-batches.js'
+import { SharedRead, type Sharer } from './shared-read.js'
 
 const RETRY_MS = 500
 
@@ -82,7 +83,7 @@ export function checkpointBefore(start: FollowStart): number | Checkpoint {
  * A batch ends on an append boundary, unless one append is larger than a batch. The position moves past a batch only
  * when the next one is requested. A batch that arrives after the follower has ended is dropped.
  */
-export class Follower<E extends EventType> implements Waiter, FileHolder {
+export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder {
   readonly id: number
   /** The filters are replaced when the store learns another name of a field. */
   filters: readonly CheckedFilter[]
@@ -90,6 +91,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly missed = new MissedEvents()
   readonly #session: Session
   readonly #request: ReadRequest<RecordedEvent<E>>
+  readonly #decodeEvents: ReadRequest<RecordedEvent<E>>['decode']
   /** Applied here rather than by the cursor, because a batch must be delivered even if all its events are dropped. */
   #select: ReadRequest<RecordedEvent<E>>['select']
   readonly #signal: AbortSignal | undefined
@@ -109,6 +111,15 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   #parts: readonly BatchPart[] = []
   #delivered = 0
   #gaps: readonly Gap[] = []
+  /** Whether the current batch has reached the end of the log. */
+  #isAtEnd = false
+  #sharesReads = false
+  /** The packed filters as text, by which it finds the followers with the same ones. */
+  #filtersKey: string | undefined
+  /** The read that it is waiting for. */
+  #sharedRead: SharedRead | undefined
+  /** Whether it has shared its current batch, so that others will need the same next one. */
+  #isInStep = false
   readonly #batches = new DeliveredBatches()
   #isReading = false
   /** Whether a compaction replaced files during the current read. */
@@ -161,23 +172,41 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       const window = { ...(this.#first ?? { after: this.#checkpoint }), follows: true }
       return isEverything ? allSpec(window, undefined) : querySpec(this.filters, window, undefined)
     })
+    this.#decodeEvents = request.decode
     this.#request = {
       ...request,
-      decode: (bytes, source) => {
-        const { parts, gaps } = decodeParts(bytes)
-        this.#parts = parts
-        this.#gaps = gaps
-        this.#delivered = 0
-        const own = this.#batches.add(bytes, source, this.#session.hasCold)
-        return { ...request.decode(bytes, own), parts }
-      },
+      decode: (bytes, source) => this.#decode(packedBatchOf(bytes, source, session.hasCold), false),
     }
+  }
+
+  #decode(batch: PackedBatch, isShared: boolean): DecodedBatch<RecordedEvent<E>> {
+    const { bytes, source, parts } = batch
+    this.#parts = parts
+    this.#gaps = batch.gaps
+    this.#delivered = 0
+    this.#isAtEnd = isLast(bytes)
+    this.#isInStep = isShared
+    this.#batches.add(batch)
+    const { count, head, items } = this.#decodeEvents(bytes, source, isShared)
+    // A shared read ends with its first batch.
+    return { count, head, items, parts, last: isShared || this.#isAtEnd }
+  }
+
+  /** Lets it share live reads with other such followers of its session. It must not be made urgent then. */
+  sharingReads(): this {
+    this.#sharesReads = true
+    return this
   }
 
   /** Every match up to this position was delivered, or precedes the start. */
   get position(): number {
     const position = positionOf(this.#checkpoint)
-    return this.#endWait === undefined ? position : Math.max(position, this.#session.wakeUps.upTo)
+    if (this.#endWait === undefined) return position
+    return Math.max(position, this.#sharedRead?.position ?? this.#session.wakeUps.upTo)
+  }
+
+  get turns(): ReadTurns | undefined {
+    return turnsOf(this.#signal)
   }
 
   /** Whether the store is receiving other writers' events. */
@@ -227,7 +256,9 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
         this.#checkpoint = this.#nextCheckpoint ?? this.#checkpoint
         this.#nextCheckpoint = undefined
         this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
-        const hasEvents = !this.#isLive || (await this.#wait())
+        const mayWait = this.#isLive || (this.#isInStep && this.#cursor === undefined)
+        const hasEvents = !mayWait || (await this.#wait())
+        if (this.#filtersChanged) continue
         const batch = hasEvents
           ? await this.#read()
           : { events: [], upTo: this.position, live: true }
@@ -245,6 +276,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   /** Discards the current read, so that the next one starts from the same position with the new filters. */
   #restart(): void {
     this.#filtersChanged = false
+    this.#filtersKey = undefined
     this.#select = this.#session.hook?.filters?.selectionFor(this.filters)
     this.#endCursor()
     this.#isLive = false
@@ -291,16 +323,39 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
    */
   #wait(): Promise<boolean> {
     const { wakeUps } = this.#session
-    const upTo = wakeUps.wait(this, this.#request.spec(undefined))
-    if (Number.isNaN(upTo)) return Promise.resolve(true)
-    this.#advanceTo(upTo)
+    if (!(this.#sharesReads ? this.#joinRead() : this.#register())) return Promise.resolve(true)
     return new Promise((resolve) => {
       this.#endWait = resolve
       if (this.#keepsAlive) wakeUps.keepProcessAlive()
       this.#session.wait(this)
       onAbort(this.#signal, this.#stopWaiting)
-      wakeUps.updatePosition(this)
+      if (this.#sharedRead === undefined) wakeUps.updatePosition(this)
     })
+  }
+
+  /** Returns false, like the next method, if the follower has to read first. */
+  #register(): boolean {
+    const upTo = this.#session.wakeUps.wait(this, this.#request.spec(undefined))
+    this.#advanceTo(upTo)
+    return !Number.isNaN(upTo)
+  }
+
+  #joinRead(): boolean {
+    this.#filtersKey ??= Buffer.from(packedFilters(this.filters)).toString('latin1')
+    const key = `${this.#checkpoint} ${this.#notifyAt} ${this.#filtersKey}`
+    this.#sharedRead = SharedRead.join(this.#session, key, this, this.#isLive, this.#isInStep)
+    this.#isInStep = false
+    return this.#sharedRead !== undefined
+  }
+
+  specAfter(upTo: number): Uint8Array {
+    this.#advanceTo(upTo)
+    return this.#request.spec(undefined)
+  }
+
+  take(upTo: number, batch: PackedBatch): void {
+    this.#cursor = new Cursor(this.#request).beginWith(this.#decode(batch, true))
+    this.wake(upTo, true)
   }
 
   #advanceTo(position: number): void {
@@ -312,7 +367,7 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
     if (read !== undefined) this.#cursor = new Cursor(this.#request).adopt(read)
     const endWait = this.#endWait
     if (endWait === undefined) return
-    this.#endWait = undefined
+    this.#endWait = this.#sharedRead = undefined
     if (this.#keepsAlive) this.#session.wakeUps.release()
     this.#session.done(this)
     offAbort(this.#signal, this.#stopWaiting)
@@ -327,7 +382,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
   readonly #stopWaiting = (): void => {
     if (this.#endWait === undefined) return
     const upTo = this.position
-    this.#session.wakeUps.stop(this)
+    if (this.#sharedRead === undefined) this.#session.wakeUps.stop(this)
+    else this.#sharedRead.leave(this)
     this.wake(upTo, false)
   }
 
@@ -363,8 +419,8 @@ export class Follower<E extends EventType> implements Waiter, FileHolder {
       this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
       this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
     }
-    this.#isLive = cursor.hasEnded
-    if (this.#isLive) this.#endCursor()
+    this.#isLive = cursor.hasEnded && (this.#isAtEnd || !this.#isInStep)
+    if (cursor.hasEnded) this.#endCursor()
     if (this.#mustRelease) this.releaseFiles()
     return { events, upTo, checkpoint, live: this.#isLive }
   }

@@ -55,7 +55,7 @@ export function subscribe<E extends EventType>(
   const { start, partial, signal } = subscribeOptions(options)
   session.refuseIfClosed()
   const present = resolveStart(context, start)
-  const follower = new Follower<E>(session, filters, present, signal)
+  const follower = new Follower<E>(session, filters, present, signal).sharingReads()
   return new LogSubscription(
     follower,
     session,
