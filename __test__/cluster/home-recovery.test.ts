@@ -19,7 +19,7 @@ allowWarnings('COPY_SET_ASIDE', 'JOURNAL_UNSAFE', ...OUTAGE_WARNINGS)
 
 const keepMs = 300
 const hiddenIn = (folder: string) =>
-  readdirSync(folder).filter((name) => /^\.(replaced|set-aside)-/.test(name))
+  readdirSync(folder).filter((name) => /^\.(replaced|set-aside|obsolete)-/.test(name))
 
 /** Appends events with rows until it is stopped, and then returns the acknowledged ones. */
 function startWriting(...nodes: Store[]) {
@@ -71,6 +71,14 @@ describe.runIf(hasPostgres)('a directory', () => {
       expect(hiddenIn(folder)).toEqual([])
       expect(await back.problems()).toEqual([])
     })
+
+  test('finishes the interrupted removal of a former copy', async () => {
+    const [home, folder] = [await newHome(), temporaryFolder()]
+    await (await home.open({ folder })).close()
+    mkdirSync(join(folder, '.obsolete-20270101T000000000Z', 'segments'), { recursive: true })
+    const back = await home.open({ folder })
+    expect([hiddenIn(folder), await back.problems()]).toEqual([[], []])
+  })
 
   for (const isPruned of [false, true])
     test(`with writes that the database lacks is set aside, pruned since: ${isPruned}`, async () => {

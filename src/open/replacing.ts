@@ -64,7 +64,8 @@ export async function openOrReplace(
       context = await open(options.create || uncompared.length > 0)
       const extent = mayRetry ? await extentIfReplaceable(context, options) : undefined
       if (extent === undefined && !(await isReplaced())) {
-        await settleFormerCopies(path, context)
+        await compareFormerCopies(path, context)
+        await removeObsoleteCopies(path)
         return context
       }
       await closeStore(context)
@@ -160,8 +161,8 @@ async function finishMoving(path: string): Promise<void> {
   await syncFolder(path)
 }
 
-/** Deletes each former copy that was merely behind, and sets the others aside. A copy may be behind and have lost writes too. */
-async function settleFormerCopies(path: string, context: StoreContext): Promise<void> {
+/** Marks each former copy that was merely behind as obsolete, and sets the others aside. A copy may be behind and have lost writes too. */
+async function compareFormerCopies(path: string, context: StoreContext): Promise<void> {
   const names = await formerCopiesIn(path, [FORMER_COPY.uncompared])
   if (names.length === 0) return
   const isCurrent = await context.session.catchUp?.().then(
@@ -176,17 +177,15 @@ async function settleFormerCopies(path: string, context: StoreContext): Promise<
       epoch >= 0 &&
       head <= (await readHead(context.session)) &&
       extent === (await extentOf(context, head, epoch))
-    const aside = join(path, name.replace(FORMER_COPY.uncompared, FORMER_COPY.setAside))
-    if (isContained || extent === BLANK) await removeCopy(folder)
+    const verdict = isContained || extent === BLANK ? FORMER_COPY.obsolete : FORMER_COPY.setAside
+    const renamed = join(path, name.replace(FORMER_COPY.uncompared, verdict))
     // Another process of a shared directory may have been first.
-    else await rename(folder, aside).catch((error) => existsSync(aside) || Promise.reject(error))
+    await rename(folder, renamed).catch((error) => !existsSync(folder) || Promise.reject(error))
   }
 }
 
-/** The extent goes last, or an interrupted removal would leave a copy that is set aside. */
-async function removeCopy(folder: string): Promise<void> {
-  const names = await readdir(folder).catch((): string[] => [])
-  for (const name of names.filter((one) => one !== EXTENT))
-    await rm(join(folder, name), { recursive: true, force: true })
-  await rm(folder, { recursive: true, force: true })
+/** A copy is renamed first, so that neither another process nor the next opening judges a half-removed one. */
+async function removeObsoleteCopies(path: string): Promise<void> {
+  for (const name of await formerCopiesIn(path, [FORMER_COPY.obsolete]))
+    await rm(join(path, name), { recursive: true, force: true })
 }

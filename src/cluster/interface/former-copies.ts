@@ -6,7 +6,11 @@ import { fromSystem } from '../../core/errors/errors.js'
 import type { Problem } from '../../types/index.js'
 
 /** The beginnings of their names. A copy is deleted or set aside once it has been compared with the new one. */
-export const FORMER_COPY = { uncompared: '.replaced-', setAside: '.set-aside-' } as const
+export const FORMER_COPY = {
+  uncompared: '.replaced-',
+  setAside: '.set-aside-',
+  obsolete: '.obsolete-',
+} as const
 
 /** Marks a temporary directory that has writes which the database has lost, so that it is not deleted. It has the store's id. */
 export const AHEAD_FILE = '.ahead'
