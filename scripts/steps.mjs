@@ -17,6 +17,8 @@ const TIMED = '"$@"; code=$?; times >"$0"; exit $code'
 /** A step's output is held back, so this reminder is what identifies one that hangs. */
 const REMINDER_MINUTES = 10
 
+const FAILED = 'Failed: '
+
 const totals = new Totals()
 /** @type {string[]} */
 const failed = []
@@ -72,7 +74,7 @@ export async function step(title, command, { count, countLine, advice, ...option
   console.log(`== ${title}: ${result} ${timesOf(since, seconds)}`)
   processorSeconds += seconds
   totals.add(own)
-  if (!hasPassed) failed.push(advice ? `${title}. ${advice}` : title)
+  if (!hasPassed) failed.push(advice ? `${title}. ${advice}` : title, ...own.failures)
   return hasPassed
 }
 
@@ -85,12 +87,18 @@ export async function step(title, command, { count, countLine, advice, ...option
  */
 export function stepWithTotals(title, command, options = {}) {
   let last = ''
+  /** @type {string[]} */
+  const failures = []
   return step(title, command, {
     ...options,
     onLine(line) {
       last = line
+      if (line.startsWith(FAILED)) failures.push(line.slice(FAILED.length))
     },
-    count: (own) => own.addClosingLine(last),
+    count(own) {
+      own.addClosingLine(last)
+      own.failures.push(...failures)
+    },
   })
 }
 
@@ -147,7 +155,7 @@ export async function runSteps(steps) {
     failed.push(error instanceof Error ? error.message : String(error))
   }
   console.log(`== All steps ${timesOf(0, processorSeconds)}`)
-  for (const title of failed) console.log(`Failed: ${title}`)
+  for (const title of failed) console.log(FAILED + title)
   console.log(`\n${totals}`)
   process.exitCode = totals.failed === 0 ? 0 : 1
 }

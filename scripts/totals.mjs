@@ -4,10 +4,17 @@ import { relative } from 'node:path'
 
 const cargoTotals = /^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;/
 
+const FAILURE_LENGTH = 900
+
+const failureOf = ({ fullName, failureMessages = [] }) =>
+  `${fullName}: ${failureMessages.join(' ')}`.replaceAll(/\s+/g, ' ').slice(0, FAILURE_LENGTH)
+
 export class Totals {
   passed = 0
   failed = 0
   skipped = 0
+  /** One line for each failure whose cause is known. A long log is often cut, so its end repeats them. */
+  failures = []
 
   /** Adds the totals in a line of `cargo test`, if it has any. */
   addCargoLine(line) {
@@ -31,7 +38,9 @@ export class Totals {
   addVitestReport(report) {
     for (const { status, assertionResults: tests } of report.testResults) {
       const passed = tests.filter((test) => test.status === 'passed').length
-      const failed = tests.filter((test) => test.status === 'failed').length
+      const failures = tests.filter((test) => test.status === 'failed').map(failureOf)
+      const failed = failures.length
+      this.failures.push(...failures)
       this.passed += passed
       this.skipped += tests.length - passed - failed
       // A file fails without a failed test if it cannot be loaded.

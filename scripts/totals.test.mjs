@@ -95,3 +95,10 @@ test('the slowest files are listed with their time in all modes', () => {
   expect(lines.slice(0, 2)).toEqual(['     7 s  twice', '     6 s  once'])
   expect(lines).toHaveLength(10)
 })
+
+test('a failed test is described in one line', () => {
+  const failed = { status: 'failed', fullName: 'it works', failureMessages: ['Error: no\n  at x'] }
+  const totals = new Totals()
+  totals.addVitestReport({ testResults: [{ status: 'failed', assertionResults: [failed] }] })
+  expect(totals.failures).toEqual(['it works: Error: no at x'])
+})
