@@ -160,18 +160,22 @@ function refuseNotes() {
   return spy
 }
 
-test('a deadline does not wait for its note, and stores it later', async () => {
-  allowWarnings('TASK_FAILING')
-  const store = await withPurgedLoss(await openStore(temporaryFolder()))
-
+test('a deadline does not wait for its note, and its loss is listed without one', async () => {
+  const folder = temporaryFolder()
+  const first = await withPurgedLoss(await openStore(folder))
   const refusal = refuseNotes()
-  await lose(store, 1)
-  expect(await store.query(MATCH).toArray()).toEqual([])
-  retentionRules(embeddedContextOf(store)).begin(0)
-  await expect.poll(() => store.problems()).toMatchObject([{ code: 'TASK_FAILING' }])
+  await lose(first, 1)
+  expect(await first.query(MATCH).toArray()).toEqual([])
+  expect(await first.problems()).toMatchObject([{ code: 'EVENTS_MISSED' }])
+  await first.close()
   refusal.mockRestore()
-  retentionRules(embeddedContextOf(store)).begin(0)
-  await expect.poll(() => store.problems()).toMatchObject([{ code: 'EVENTS_MISSED' }])
+
+  const store = await openStore(folder)
+  await purge(store)
+  expect(await store.problems()).toMatchObject([{ code: 'EVENTS_MISSED' }])
+  await acknowledge(store)
+  await store.consumers.create('later', MATCH, { from: 'start' })
+  expect(await store.problems()).toEqual([])
 })
 
 test('a consumer saves no progress past a loss before its note is stored', async () => {

@@ -21,7 +21,7 @@ import type {
 } from './calls.js'
 import { refuseDiscarding } from './omissions.js'
 import { consumerName } from './options.js'
-import { applyNote, noteOfStart, removeHandover } from './ownership/handover.js'
+import { applyNote, noteOfStart, removeHandover, withUnannounced } from './ownership/handover.js'
 import { lossNotes } from './ownership/loss-notes.js'
 import { consumerOwners } from './ownership/owners.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
@@ -57,8 +57,8 @@ export function save(context: WriterContext, saved: OwnerCommit): Promise<void> 
 }
 
 export function noteHandover(context: WriterContext, note: NamedNote): Promise<void> {
-  const { state } = context
-  return consumerOwners(context).inOrder(() => applyNote(state, note))
+  const { state, session } = context
+  return consumerOwners(context).inOrder(() => applyNote(state, withUnannounced(session, note)))
 }
 
 export async function flush(context: WriterContext, name: string): Promise<void> {

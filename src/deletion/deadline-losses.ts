@@ -21,6 +21,7 @@ export class DeadlineLosses {
   /** Notes the losses of a step before it expires the events. A deadline does not wait for the state log. */
   async announce(step: ExpiryStep): Promise<void> {
     const expiry = this.#session.native.expiries
+    step.isUnannounced = false
     try {
       for await (const page of this.#state.find('consumer', '')) {
         for (const { name, value } of page) {
@@ -28,18 +29,18 @@ export class DeadlineLosses {
           const { since, filters, after } = decodeConsumer(value)
           const window = { after: positionOf(after) }
           if (!(await newestDue(step, this.#session.withOtherNames(filters), window))) continue
+          await applyNote(this.#state, { name, since, note: { expiry } })
           this.#unconfirmed.set(name, { since, expiry })
-          await applyNote(this.#state, { name, since, note: { expiry } }).catch(() => {})
         }
       }
     } catch {
-      // Consumers that cannot be read are listed by their counts.
+      step.isUnannounced = true
     }
   }
 
   /**
-   * Notes the announced losses again, now that they have happened. That changes nothing, unless the announcement was
-   * not stored, or another expiry came first.
+   * Notes the announced losses again, now that they have happened. That changes nothing, unless another expiry came
+   * first.
    */
   async confirm(): Promise<void> {
     for (const [name, loss] of [...this.#unconfirmed]) {

@@ -21,6 +21,8 @@ export interface ExpiryStep {
   readonly expiry: NativeExpiry
   /** Set if the rule's age is a legal deadline, for which nothing is spared. */
   readonly isDeadline: boolean
+  /** Set if the deadline's losses could not be noted for every consumer. The expiry itself then records that. */
+  isUnannounced?: boolean
   report(hold: Hold): void
 }
 

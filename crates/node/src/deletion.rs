@@ -220,14 +220,20 @@ impl NativeExpiry {
         Work::once(self.has_cold, move || expiry?.lock().spare_needed(&states), |spared| spared)
     }
 
-    /// Hides the remaining candidates, and returns their number.
+    /// Hides the remaining candidates, and returns their number. `is_unannounced` says that consumers may lose
+    /// some without a note.
     #[napi(catch_unwind)]
-    pub fn hide<'env>(&self, env: &'env Env) -> WriteTask<'env, u64, f64> {
+    pub fn hide<'env>(&self, env: &'env Env, is_unannounced: bool) -> WriteTask<'env, u64, f64> {
         let expiry = self.expiry.get();
         start_write(
             env,
             self.is_node || self.has_cold,
-            move || expiry?.lock().hide(),
+            move || {
+                let expiry = expiry?;
+                let mut expiry = expiry.lock();
+                expiry.set_unannounced(is_unannounced);
+                expiry.hide()
+            },
             |hidden| hidden as f64,
         )
     }
@@ -262,6 +268,12 @@ impl NativeStore {
     #[napi(catch_unwind, getter)]
     pub fn expiries(&self) -> f64 {
         self.engine().map_or(0.0, |store| store.expiries() as f64)
+    }
+
+    /// How many of those commits may have taken events from consumers without a note.
+    #[napi(catch_unwind, getter)]
+    pub fn unannounced_expiries(&self) -> f64 {
+        self.engine().map_or(0.0, |store| store.unannounced_expiries() as f64)
     }
 
     /// Returns the newest version of an entity that is hidden only by a retention rule, or -1. It considers

@@ -112,7 +112,15 @@ export async function noteOfStart(
   if (missed === 0) return undefined
   const damagedAt = await newestDamaged(session, filters, after)
   const { losses = 0 } = withDamage(decode(undefined, ''), damagedAt)
-  return { acknowledged: { mark: FIRST_MARK + losses, missed }, damagedAt }
+  return { acknowledged: { mark: FIRST_MARK + losses, missed }, damagedAt, isOfStart: true }
+}
+
+/** Completes the note of a start with what only the writer knows. */
+export function withUnannounced({ addon }: Session, named: NamedNote): NamedNote {
+  const { note } = named
+  if (!('isOfStart' in note)) return named
+  const mark = note.acknowledged.mark + addon.unannouncedExpiries
+  return { ...named, note: { ...note, acknowledged: { ...note.acknowledged, mark } } }
 }
 
 /** Returns a consumer's present loss mark, the damage that it includes, and the last acknowledgement. */
@@ -125,7 +133,7 @@ export async function readLosses(
   const handover = withDamage(await readHandover(state, name, since), damagedAt)
   const { losses = 0, expiry = -1 } = handover
   const announced = expiry < session.native.expiries ? 0 : 1
-  return { ...handover, mark: FIRST_MARK + losses - announced }
+  return { ...handover, mark: FIRST_MARK + losses - announced + session.addon.unannouncedExpiries }
 }
 
 /** Returns the position of the newest matching event after a checkpoint that a repair has given up. */

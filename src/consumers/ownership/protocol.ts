@@ -62,7 +62,11 @@ export type HandoverNote =
   | { readonly finished: readonly Checkpoint[] }
   | { readonly waits: string; readonly after: number }
   | { readonly begins: string; readonly ended: Period }
-  | { readonly acknowledged: Acknowledgement; readonly damagedAt: number | undefined }
+  | {
+      readonly acknowledged: Acknowledgement
+      readonly damagedAt: number | undefined
+      readonly isOfStart?: true
+    }
   | { readonly losses: number; readonly damagedAt?: number | undefined }
   | { readonly expiry: number }
   | { readonly damagedAt: number }

@@ -81,8 +81,11 @@ export interface NativeExpiry {
    * whether any were spared.
    */
   spareNeeded(states: readonly NativeNeededEvents[]): Promise<boolean[]>
-  /** Hides the remaining candidates, and returns their number. */
-  hide(): Promise<number>
+  /**
+   * Hides the remaining candidates, and returns their number. `isUnannounced` says that consumers may lose
+   * some without a note.
+   */
+  hide(isUnannounced: boolean): Promise<number>
 }
 
 /** A value that must still be as it was read for a write to succeed. Only nodes check it. */
@@ -527,6 +530,8 @@ export interface NativeStore {
   readonly hasExpired: boolean
   /** The number of commits in which retention rules have hidden events. */
   readonly expiries: number
+  /** How many of those commits may have taken events from consumers without a note. */
+  readonly unannouncedExpiries: number
   /**
    * Returns the newest version of an entity that is hidden only by a retention rule, or -1. It considers
    * versions after `after`, up to the position `asOf`. With `needs`, only events that this state needs

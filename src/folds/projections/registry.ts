@@ -279,7 +279,7 @@ export class ProjectionRegistry {
         await spareOthers()
         // Recorded last, because only now is it known which events are spared.
         for (const [key, record] of [...records]) await this.#recordExpiry(key, record, step)
-        return step.expiry.hide()
+        return step.expiry.hide(step.isUnannounced === true)
       })
     })
   }

@@ -118,6 +118,7 @@ pub struct Expiry {
     rule_changes: u64,
     /// On a node, the entities that got an encrypted snapshot since [`Expiry::encrypted_snapshots`].
     newly_encrypted: Arc<Mutex<Vec<String>>>,
+    is_unannounced: bool,
 }
 
 impl Expiry {
@@ -158,6 +159,7 @@ impl Expiry {
             precondition: store.precondition(),
             rule_changes: store.node.rule_changes.load(Ordering::Acquire),
             newly_encrypted: Arc::default(),
+            is_unannounced: false,
             rule,
         };
         expiry.reload_decisions()?;
@@ -404,6 +406,12 @@ impl Expiry {
         Ok(hidden)
     }
 
+    /// Says whether the caller has failed to note which consumers lose the candidates. Their tombstone
+    /// then records that, for [`crate::Store::unannounced_expiries`].
+    pub fn set_unannounced(&mut self, is_unannounced: bool) {
+        self.is_unannounced = is_unannounced;
+    }
+
     /// Expires entities whole, except those that have got an event since they were checked. The
     /// commit has that as its condition, so no append can come in between.
     fn hide_ending(&mut self, mut entities: Vec<String>, mut events: Positions) -> Result<u64> {
@@ -465,6 +473,7 @@ impl Expiry {
             kinds: ExpiryRule::kinds_of(&self.filters),
             expired_facts: Some(expired_facts),
             snapshot: behind_snapshot.as_deref(),
+            is_unannounced: self.is_unannounced,
         }
     }
 

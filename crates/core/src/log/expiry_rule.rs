@@ -12,6 +12,8 @@ const HISTORIES: &str = "histories";
 const FACT: char = '\u{1}';
 /// Begins the name of a snapshot, which may be empty.
 const SNAPSHOT: char = '=';
+/// Precedes the snapshot in a rule whose losses were not announced.
+const UNANNOUNCED: &str = "!";
 /// Ends a kind of entity, such as `order:`.
 const KIND_END: char = ':';
 /// Maximum size of the list of facts, or of kinds. A longer list is left out, which means "any".
@@ -64,7 +66,7 @@ impl ExpiredFacts {
 }
 
 /// A retention rule as its tombstones record it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExpiryRule<'a> {
     pub(crate) name: &'a str,
     /// Each expired entity's name begins with one of these. Empty if that is unknown.
@@ -73,6 +75,8 @@ pub(crate) struct ExpiryRule<'a> {
     pub(crate) expired_facts: Option<ExpiredFacts>,
     /// The name of the snapshot behind which the rule hides events.
     pub(crate) snapshot: Option<&'a str>,
+    /// Whether consumers may have lost these events without a note in the state log.
+    pub(crate) is_unannounced: bool,
 }
 
 impl<'a> ExpiryRule<'a> {
@@ -86,9 +90,10 @@ impl<'a> ExpiryRule<'a> {
                 name,
                 kinds: kinds.split_inclusive(KIND_END).collect(),
                 expired_facts: Some(expired_facts),
-                snapshot: snapshot.strip_prefix(SNAPSHOT),
+                snapshot: snapshot.trim_start_matches(UNANNOUNCED).strip_prefix(SNAPSHOT),
+                is_unannounced: snapshot.starts_with(UNANNOUNCED),
             },
-            _ => Self { name: text, kinds: Vec::new(), expired_facts: None, snapshot: None },
+            _ => Self { name: text, ..Self::default() },
         }
     }
 
@@ -119,7 +124,8 @@ impl<'a> ExpiryRule<'a> {
         let Some(expired_facts) = &self.expired_facts else { return self.name.to_owned() };
         let snapshot = self.snapshot.map_or_default(|name| format!("{SNAPSHOT}{name}"));
         let kinds = self.kinds.concat();
-        format!("{}{MARK}{kinds}{}{MARK}{snapshot}", self.name, expired_facts.text())
+        let flag = if self.is_unannounced { UNANNOUNCED } else { "" };
+        format!("{}{MARK}{kinds}{}{MARK}{flag}{snapshot}", self.name, expired_facts.text())
     }
 }
 
@@ -167,16 +173,19 @@ mod tests {
         for name in ["old", "a\0b", "a\0facts", ""] {
             for expired_facts in [facts(&[]), facts(&["a:went", "came ="]), ExpiredFacts::Histories]
             {
-                for snapshot in [None, Some(""), Some("order:"), Some("=")] {
-                    for kinds in [vec![], vec![":", "facts:", "order:"]] {
+                for snapshot in [None, Some(""), Some("order:"), Some("="), Some("!")] {
+                    let some = vec![":", "facts:", "order:"];
+                    for (kinds, is_unannounced) in
+                        [(vec![], false), (some.clone(), false), (some, true)]
+                    {
                         let expired_facts = Some(expired_facts.clone());
-                        let expiry_rule = ExpiryRule { name, kinds, expired_facts, snapshot };
+                        let expiry_rule =
+                            ExpiryRule { name, kinds, expired_facts, snapshot, is_unannounced };
                         assert_eq!(ExpiryRule::parse(&expiry_rule.text()), expiry_rule);
                     }
                 }
             }
-            let by_older_version =
-                ExpiryRule { name, kinds: vec![], expired_facts: None, snapshot: None };
+            let by_older_version = ExpiryRule { name, ..ExpiryRule::default() };
             assert_eq!(ExpiryRule::parse(&by_older_version.text()), by_older_version);
         }
     }

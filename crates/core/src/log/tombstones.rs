@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::deletion_copy::CopiedBlock;
+use super::expiry_rule::ExpiryRule;
 use super::layout::Layout;
 use super::redactions::Redactions;
 use crate::error::{Damage, Error, Result};
@@ -50,6 +51,8 @@ pub(crate) struct TombstoneSet {
     frames: Vec<FrameAddress>,
     /// Frames whose deletions were made by retention rules.
     expiries: Vec<FrameAddress>,
+    /// How many of them have losses that were not announced.
+    pub(crate) unannounced_expiries: usize,
     /// For each of the [`TombstoneSet::decisions`], a hash of all their ids up to it.
     decision_hashes: Vec<u32>,
     /// Tombstones restored from the deletion copy, under substitute frame addresses.
@@ -145,6 +148,7 @@ impl TombstoneSet {
                 self.hidden.add(positions);
                 self.expired.add(positions);
                 self.expiries.push(frame);
+                self.unannounced_expiries += usize::from(ExpiryRule::parse(rule).is_unannounced);
             }
         }
         if !matches!(block.removal, Removal::Expire(_)) {

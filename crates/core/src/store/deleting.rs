@@ -288,6 +288,11 @@ impl Store {
         self.raw.expiries()
     }
 
+    /// How many of those commits may have taken events from consumers without a note.
+    pub fn unannounced_expiries(&self) -> usize {
+        self.raw.shared.layout().tombstones.unannounced_expiries
+    }
+
     /// Whether retention rules have hidden any event, or one is lost.
     pub fn has_expired(&self) -> bool {
         !self.raw.shared.layout().tombstones.expired.is_empty()
