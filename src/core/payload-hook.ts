@@ -23,6 +23,10 @@ export interface PayloadHook {
 
   /** Undefined until a fact is declared as personal. */
   readonly filters: FilterRewriter | undefined
+  /** Returns the check of a read that happens once, with rewritten filters, unless they need none. */
+  confirmationOf(filters: readonly CheckedFilter[], window: Window): Confirmation | undefined
+  /** Adopts a newer declaration without waiting for the writer's message. Returns whether there was one. */
+  refresh(): boolean
   /**
    * Checks the filters of a running reader, at once and whenever the declaration changes. `onRenamed` receives the
    * filters extended by the other names of renamed fields. `onOutdated` receives an error if the filters would miss
@@ -53,10 +57,7 @@ export interface FilterRewriter extends DeclaredNames {
   /** Adds the other names of renamed fields. */
   withOtherNames(filters: readonly CheckedFilter[], argument: string): readonly CheckedFilter[]
   /** Rewrites the filters of a read that happens once. Throws if they would miss events. */
-  forQuery(
-    filters: readonly CheckedFilter[],
-    window: Window,
-  ): { readonly filters: readonly CheckedFilter[]; readonly select: Selection | undefined }
+  forQuery(filters: readonly CheckedFilter[]): readonly CheckedFilter[]
   /** Rewrites the filters of a follower, which must wait while `hasUnchecked()` is true. */
   forFollower(filters: readonly CheckedFilter[]): readonly CheckedFilter[]
   /** Rewrites the filters of a condition that a query returns. Throws if they might miss events. */
@@ -75,3 +76,9 @@ export type Selection = <E extends RecordedEvent>(
   events: readonly E[],
   head: number,
 ) => Promise<E[]>
+
+/**
+ * Is called once, when the engine has first answered a read. Throws or rejects if the read has missed events, and
+ * returns a promise only if it has to wait.
+ */
+export type Confirmation = () => Promise<void> | undefined

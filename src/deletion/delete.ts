@@ -27,8 +27,6 @@ import { directoryOf } from '../files/directory.js'
 import { refreshProjections } from '../folds/projections/deletion-watch.js'
 import { refusePlaintext } from '../personal/append/admission.js'
 import { knownDeclarations, personalData } from '../personal/hook.js'
-import { refuseIfEventsMissed } from '../personal/read/encrypted-fields.js'
-import type { MixedField } from '../personal/read/mixed-fields.js'
 import { planRemoval, replayRefused, withNotes } from '../sql/projection/deletion-notes.js'
 import { listTables, type TablesRecord } from '../sql/projection/records.js'
 import { exportEvents } from '../transfer/export.js'
@@ -135,8 +133,7 @@ async function hide(
     entity === undefined
       ? session.onStored(matchFilters(subject, 'match'), 'match')
       : [{ entity: [{ exact: entity }] }]
-  const mixed: MixedField[] = []
-  const filters = personalData(session)?.blind(given, 'match', mixed) ?? given
+  const filters = personalData(session)?.blind(given, 'match', []) ?? given
   const packing = queue.pack(
     fields.append ?? [],
     entity === undefined || expect === undefined ? {} : { expect: { [entity]: expect } },
@@ -149,7 +146,7 @@ async function hide(
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
   const resolve = async (asOf: number | undefined) => {
     const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
-    await refuseIfEventsMissed(session, mixed, window)
+    await session.hook?.confirmationOf(filters, window)?.()
     return withEntitiesOfIds(session, await withoutSearches(session, filters, window), window)
   }
   const remove = async (

@@ -164,7 +164,9 @@ abstract class Input<E extends EventType> {
     const window = { signal, decrypt: this.#decrypt }
     const { session } = this.context
     const select = this.filters && session.hook?.filters?.selectionFor(this.filters)
-    return new Cursor(eventRequest<E>(session, window, spec, select))
+    const confirm =
+      this.filters && session.hook?.confirmationOf(session.withOtherNames(this.filters), window)
+    return new Cursor(eventRequest<E>(session, window, spec, select, confirm))
   }
 }
 

@@ -5,9 +5,10 @@ import type { AppendQueue } from '../core/append/append-queue.js'
 import type { EventEncoder } from '../core/append/event-encoder.js'
 import type { Packer } from '../core/codec/packer.js'
 import type { StoreContext } from '../core/context.js'
-import type { PayloadHook } from '../core/payload-hook.js'
+import type { Confirmation, PayloadHook } from '../core/payload-hook.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import type { Session } from '../core/read/session.js'
+import type { Window } from '../core/read/window.js'
 import type { RecordedEvent } from '../types/index.js'
 import type { CopyRecorder } from './append/copied-envelopes.js'
 import { PersonalEncoder } from './append/encoder.js'
@@ -17,6 +18,7 @@ import type { DataKeys } from './codec/envelope.js'
 import { attachKeys, withholdKeys } from './read/event-keys.js'
 import { PersonalFilters } from './read/filter-rewriter.js'
 import type { KnownDeclarations } from './read/known-declarations.js'
+import { refuseIfEventsMissed } from './read/missed-events.js'
 import { ENVELOPES } from './read/payloads.js'
 import type { PersonalData } from './read/personal-data.js'
 
@@ -63,14 +65,25 @@ export class PersonalHook implements PayloadHook {
   }
 
   renew(appends: Parameters<PayloadHook['renew']>[0]): Promise<void> {
-    return renewAppends(this, appends)
+    return renewAppends(this, this.#session, appends)
   }
 
   get filters(): PersonalFilters | undefined {
     const { personal } = this.declarations
     if (personal !== this.#filters?.personal)
-      this.#filters = personal && new PersonalFilters(personal, this.#session)
+      this.#filters = personal && new PersonalFilters(personal)
     return this.#filters
+  }
+
+  confirmationOf(filters: readonly CheckedFilter[], window: Window): Confirmation | undefined {
+    if (filters.every(({ payload }) => payload === undefined)) return undefined
+    return () => refuseIfEventsMissed(this.#session, this.declarations, filters, window)
+  }
+
+  refresh(): boolean {
+    const { history } = this.declarations
+    this.declarations.refresh()
+    return this.declarations.history !== history
   }
 
   watchFilters(

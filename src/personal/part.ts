@@ -9,6 +9,7 @@
 import type { StoreContext } from '../core/context.js'
 import type { Part } from '../core/part.js'
 import { handle, handleOnce } from '../core/part.js'
+import type { Session } from '../core/read/session.js'
 import { aroundUndeletion } from '../deletion/delete.js'
 import { programSchemas } from '../schemas/payloads/payload-schemas.js'
 import * as declaring from './declaring/calls.js'
@@ -25,6 +26,7 @@ import {
 import * as leftovers from './erasure/leftovers.js'
 import { knownDeclarations, PersonalHook } from './hook.js'
 import { LIMITED_HANDLERS } from './limited-tokens.js'
+import { DeclarationHistory } from './read/declaration-history.js'
 import { KnownDeclarations } from './read/known-declarations.js'
 import { bindVault, readBinding, replaceBinding } from './vault/binding-record.js'
 import * as vault from './vault/calls.js'
@@ -34,6 +36,16 @@ function installHook(context: StoreContext, declarations: KnownDeclarations): vo
   const hook = new PersonalHook(context, declarations, copyRecorderOf(context, declarations))
   session.useHook(hook)
   queue.useHook(hook)
+}
+
+function engineHistory(session: Session): KnownDeclarations['ofEngine'] {
+  let [changes, history] = [0, undefined as DeclarationHistory | undefined]
+  return () => {
+    const changed = session.closed ? null : session.addon.changedDeclaration(changes)
+    if (changed !== null)
+      [changes, history] = [changed.changes, new DeclarationHistory(changed.text)]
+    return history
+  }
 }
 
 export const PERSONAL: Part = {
@@ -79,6 +91,7 @@ export const PERSONAL: Part = {
     if (context.access.limits !== undefined) return
     const { session, queue } = context
     const declarations = new KnownDeclarations()
+    if (!session.isRemote) declarations.ofEngine = engineHistory(session)
     const { conversions } = session
     // This listener is the first, so that the others see the new conversions.
     declarations.watch(() => conversions.setStored(declarations.history.conversions))

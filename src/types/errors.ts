@@ -135,7 +135,8 @@ export interface ErrorDetails {
   ERR_UNREACHABLE: { url: string; reason?: string }
   /**
    * The `signal` of an append was aborted, or that of a command whose append was sent. Its reason is the `cause`.
-   * `written` says whether the events may have been stored anyway.
+   * `written` says whether the events may have been stored anyway. Without a `cause`, another program has renamed a
+   * field of the call's filter meanwhile, or made it searchable, and you can make the call again.
    */
   ERR_ABORTED: Record<never, never>
   /**

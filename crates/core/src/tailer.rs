@@ -97,6 +97,13 @@ impl Tailer {
         self.state.lock().end.clone()
     }
 
+    /// The revision of the declaration of personal data in HEAD. It does not wait for a thread that reads the log.
+    pub(crate) fn declaration_revision(&self, shared: &Shared) -> u32 {
+        let page = self.state.try_lock().and_then(|state| state.page.clone());
+        let opened = || PublishedPage::open(&*shared.fs, &shared.directory).map(Arc::new);
+        page.or_else(opened).map_or(0, |page| page.revision())
+    }
+
     /// The point up to which the log was read.
     pub(crate) fn reached(&self) -> LogPoint {
         self.state.lock().end.reached()

@@ -1,8 +1,9 @@
 //! Shares a store's declaration of personal data between the threads that append to its engine. A message
-//! would not do, because a busy thread appends before it reads its messages.
+//! would not do, because a busy thread appends before it reads its messages. For the same reason, an engine
+//! that follows another process's writer loads the declaration by itself.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use napi::Result;
 use napi_derive::napi;
@@ -22,7 +23,27 @@ pub struct NativeDeclaration {
 
 pub struct DeclarationState {
     current: RwLock<NativeDeclaration>,
+    /// The revision that `current` was set or loaded for.
+    revision: AtomicU32,
     has_unverified: AtomicBool,
+}
+
+const NAME: &str = "personal";
+
+impl DeclarationState {
+    /// Loads the declaration if the writer has announced another revision. That may block, but is rare.
+    fn follow(&self, store: &Store) {
+        let Some(revision) = store.followed_declaration_revision() else { return };
+        if revision == self.revision.load(Ordering::SeqCst) {
+            return;
+        }
+        let mut declaration = self.current.write();
+        // A damaged declaration counts as none.
+        let bytes = store.state().get(StateKind::Node, NAME).ok().flatten().unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        *declaration = NativeDeclaration { changes: declaration.changes.wrapping_add(1), text };
+        self.revision.store(revision, Ordering::SeqCst);
+    }
 }
 
 pub type SharedDeclaration = Arc<DeclarationState>;
@@ -30,11 +51,15 @@ pub type SharedDeclaration = Arc<DeclarationState>;
 /// Looks for a declaration while a store opens, so that one without any needs no further call. The TypeScript code
 /// then reads it, and handles any error.
 pub fn first_declaration(store: &Store) -> SharedDeclaration {
-    let get = |kind| store.state().get(kind, "personal");
+    let get = |kind| store.state().get(kind, NAME);
     // A lost value of the kind `Node` reads as absent, whereas one of the kind `Model` fails.
     let may_exist = !matches!(get(StateKind::Node), Ok(None)) || get(StateKind::Model).is_err();
     let current = RwLock::new(NativeDeclaration { changes: may_exist.into(), text: String::new() });
-    Arc::new(DeclarationState { current, has_unverified: AtomicBool::new(false) })
+    Arc::new(DeclarationState {
+        current,
+        revision: AtomicU32::new(0),
+        has_unverified: AtomicBool::new(false),
+    })
 }
 
 #[napi]
@@ -43,11 +68,13 @@ impl NativeStore {
     /// has accepted under the earlier one, and refuses the appends that `revision` outdates.
     #[napi(catch_unwind)]
     pub fn set_declaration(&self, text: String, revision: u32) {
+        // With the lock held, a thread whose append is refused finds the new declaration.
+        let mut declaration = self.declaration.current.write();
         if let Ok(store) = self.engine() {
             store.set_declaration_revision(revision);
         }
-        let mut declaration = self.declaration.current.write();
         *declaration = NativeDeclaration { changes: declaration.changes.wrapping_add(1), text };
+        self.declaration.revision.store(revision, Ordering::SeqCst);
     }
 
     /// Records that an event was appended which is not known to follow the declaration.
@@ -65,6 +92,9 @@ impl NativeStore {
     /// Returns the declaration, or null if it still has this number of changes.
     #[napi(catch_unwind)]
     pub fn changed_declaration(&self, changes: u32) -> Option<NativeDeclaration> {
+        if let Ok(store) = self.engine() {
+            self.declaration.follow(&store);
+        }
         let declaration = self.declaration.current.read();
         (declaration.changes != changes).then(|| declaration.clone())
     }

@@ -12,6 +12,7 @@ import type { AppendTrace, NewEvent, Receipt } from '../../types/index.js'
 import {
   appendAborted,
   closed,
+  declarationChanged,
   fromNative,
   invalidArgument,
   isDeclarationChanged,
@@ -541,7 +542,12 @@ export class AppendQueue {
     const outcomes = long === null ? this.#outcome : new Outcomes(long)
     const reviewed = pending.sent && this.#appends.repeats?.reviewSyncIfNeeded(pending, outcomes)
     if (reviewed !== undefined) return reviewed
-    if (outcomes.failed) throw outcomes.error()
+    if (outcomes.failed) {
+      const error = outcomes.error()
+      if (!isDeclarationChanged(error)) throw error
+      if (this.hook?.refresh() !== true) throw declarationChanged()
+      return this.#appendSync(events, options)
+    }
     if (native.hasBarriers) native.noteOutcome(outcomes)
     this.#wakeUps?.notify(false)
     if (outcomes.secondsAhead >= MIN_SECONDS_AHEAD) this.onRecordedAhead?.(outcomes.secondsAhead)

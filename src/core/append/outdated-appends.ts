@@ -138,11 +138,11 @@ export class OutdatedAppends implements AppendTarget {
     this.#next.unstage()
   }
 
-  /** It cannot wait for a new declaration, so it is marked only to keep it behind earlier appends. */
+  /** It is not kept, because its caller can pack it again, unless earlier appends have to be resent first. */
   appendSync(submission: Uint8Array, outcome: Uint8Array): Uint8Array | null {
-    if (!this.#queue.hasMarks()) return this.#next.appendSync(submission, outcome)
     if (this.#isHolding) throw wouldOvertake()
-    setMark(submission, 0, this.#mark)
+    if (this.#mark === 0) return this.#next.appendSync(submission, outcome)
+    lowerMark(submission, this.#mark)
     const long = this.#next.appendSync(submission, outcome)
     if (isOutdated(new Outcomes(long ?? outcome))) throw wouldOvertake()
     return long

@@ -252,6 +252,13 @@ export function appendAborted(reason: unknown, written: false | 'unknown'): Tetr
   return new CodedError(fields, {}, { cause: reason }) as unknown as TetralogError
 }
 
+export function declarationChanged(): TetralogError {
+  const message =
+    'Another program renamed a field of the filter, or made it searchable, while the call ran. Nothing was written: make the call again.'
+  const fields = { code: 'ERR_ABORTED', message, written: false, retryable: true }
+  return new CodedError(fields, {}) as unknown as TetralogError
+}
+
 /** A retried call is too old to be deduplicated. The time of a new call must be after `horizon`. */
 export function callExpired(horizon: number | undefined): TetralogError {
   const message =

@@ -1,7 +1,7 @@
 // Builds the requests of reads that return events.
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
-import type { Selection } from '../payload-hook.js'
+import type { Confirmation, Selection } from '../payload-hook.js'
 import { decodeEvents } from './event.js'
 import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
@@ -12,6 +12,7 @@ export function eventRequest<E extends EventType>(
   { limit, signal, decrypt, isCurrent }: Window,
   spec: (limit: number | undefined) => Uint8Array,
   select?: Selection,
+  confirm?: Confirmation,
 ): ReadRequest<RecordedEvent<E>> {
   const { hook } = session
   return {
@@ -28,5 +29,6 @@ export function eventRequest<E extends EventType>(
           ? (events) => hook.attachKeys(events)
           : undefined,
     select,
+    confirm,
   }
 }

@@ -101,11 +101,12 @@ export class LogQuery<E extends EventType = EventType>
   protected request(): ReadRequest<RecordedEvent<E>> {
     const window = this.#window
     try {
-      const stored = this.#storedFilters()
-      const rewritten = stored.rewriter?.forQuery(stored.filters, window)
-      const { filters } = rewritten ?? stored
+      const { filters: stored, rewriter } = this.#storedFilters()
+      const filters = rewriter?.forQuery(stored) ?? stored
       const spec = (limit: number | undefined) => querySpec(filters, window, limit)
-      return eventRequest<E>(this.#session, window, spec, rewritten?.select)
+      const hook = this.#needsBlinding ? this.#session.hook : undefined
+      const confirm = hook?.confirmationOf(filters, window)
+      return eventRequest<E>(this.#session, window, spec, rewriter?.selectionFor(filters), confirm)
     } catch (error) {
       // Defer the error until the spec is packed, so that the read rejects instead of throwing synchronously.
       return eventRequest<E>(this.#session, window, () => {

@@ -15,6 +15,7 @@ import { offAbort, onAbort } from '../loop/abort.js'
 import { now } from '../loop/platform.js'
 import { noteAbortedWait, readsFromAfar } from '../loop/stalled-calls.js'
 import { resultBudget } from '../loop/turn-budget.js'
+import type { Confirmation } from '../payload-hook.js'
 import { strictMethods } from '../validate/arity.js'
 import { type BatchSource, type DecodedBatch, isLast } from './batch.js'
 import { beforeRead, currentCalls } from './current.js'
@@ -48,6 +49,7 @@ export interface ReadRequest<T> {
    * set, the cursor counts and applies the limit instead of the engine.
    */
   readonly select?: ((items: readonly T[], head: number) => Promise<T[]>) | undefined
+  readonly confirm?: Confirmation | undefined
 }
 
 type Resolve = (value?: PromiseLike<never>) => void
@@ -82,6 +84,8 @@ export class Cursor<T> implements WaitingRead {
   #ended = false
   /** Whether the read has yet to catch up. */
   #isBehind: boolean
+  /** Unset once it has been called. */
+  #confirm: Confirmation | undefined
   readonly #traced: TracedRead | undefined
 
   /** When the current wait began. It is noted only for a read that has a signal. */
@@ -99,6 +103,7 @@ export class Cursor<T> implements WaitingRead {
     this.#left = this.#limit ?? Number.POSITIVE_INFINITY
     this.#wanted = limit ?? Number.POSITIVE_INFINITY
     this.#isBehind = request.isCurrent === true && request.session.catchesUpToRead
+    this.#confirm = request.confirm
     if (channels.read.hasSubscribers) this.#traced = new TracedRead(request.session.path)
   }
 
@@ -116,9 +121,23 @@ export class Cursor<T> implements WaitingRead {
   pull(): Promise<T[] | undefined> {
     const { prepare, select } = this.#request
     if (select !== undefined) return this.#pullSelected(select)
-    return prepare === undefined
-      ? this.#pull()
-      : this.#pull().then((items) => this.#prepared(items))
+    const pulling = this.#confirmed(this.#pull())
+    return prepare === undefined ? pulling : pulling.then((items) => this.#prepared(items))
+  }
+
+  #confirmed<R>(answer: Promise<R>): Promise<R> {
+    const confirm = this.#confirm
+    if (confirm === undefined) return answer
+    this.#confirm = undefined
+    return answer.then((value) => {
+      try {
+        const checking = confirm()
+        return checking === undefined ? value : this.#waitFor(checking, () => value)
+      } catch (error) {
+        this.#end(error)
+        throw error
+      }
+    })
   }
 
   #prepared(items: T[] | undefined): Promise<T[] | undefined> | T[] | undefined {
@@ -137,7 +156,7 @@ export class Cursor<T> implements WaitingRead {
 
   async #pullSelected(select: NonNullable<ReadRequest<T>['select']>): Promise<T[] | undefined> {
     while (!this.#ended) {
-      const items = await this.#pull()
+      const items = await this.#confirmed(this.#pull())
       // `select` runs even without items, because it may have to reject the read.
       const all = await this.#waitFor(select(items ?? [], this.#head), (kept) => kept)
       if (!all?.length) continue
@@ -320,8 +339,12 @@ export class Cursor<T> implements WaitingRead {
   count(): Promise<number> {
     if (this.#limit === 0) return this.#endWith(0)
     if (this.#request.select !== undefined) return this.#countSelected()
-    if (this.#isBehind) return this.#catchUp().then(() => this.count())
-    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.count())
+    return this.#confirmed(this.#count())
+  }
+
+  #count(): Promise<number> {
+    if (this.#isBehind) return this.#catchUp().then(() => this.#count())
+    if (resultBudget.isSpent()) return resultBudget.nextTurn(this.#turns).then(() => this.#count())
     try {
       const count = this.#countNow()
       if (Number.isNaN(count))

@@ -200,9 +200,9 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
 
   /** Every match up to this position was delivered, or precedes the start. */
   get position(): number {
-    const position = positionOf(this.#checkpoint)
-    if (this.#endWait === undefined) return position
-    return Math.max(position, this.#sharedRead?.position ?? this.#session.wakeUps.upTo)
+    if (this.#endWait !== undefined)
+      this.#advanceTo(this.#sharedRead?.position ?? this.#session.wakeUps.upTo)
+    return positionOf(this.#checkpoint)
   }
 
   get turns(): ReadTurns | undefined {
@@ -329,7 +329,8 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
       if (this.#keepsAlive) wakeUps.keepProcessAlive()
       this.#session.wait(this)
       onAbort(this.#signal, this.#stopWaiting)
-      if (this.#sharedRead === undefined) wakeUps.updatePosition(this)
+      if (!this.#areFiltersCurrent()) this.#stopWaiting()
+      else if (this.#sharedRead === undefined) wakeUps.updatePosition(this)
     })
   }
 
@@ -359,7 +360,15 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
   }
 
   #advanceTo(position: number): void {
-    if (position > positionOf(this.#checkpoint)) this.#checkpoint = position
+    if (position > positionOf(this.#checkpoint) && this.#areFiltersCurrent())
+      this.#checkpoint = position
+  }
+
+  /** The engine may have searched events whose declaration is newer than the one that this process has heard of. */
+  #areFiltersCurrent(): boolean {
+    if (this.#stopWatching === undefined) return true
+    this.#session.hook?.refresh()
+    return !this.#filtersChanged && this.#filterError === undefined
   }
 
   wake(upTo: number, hasEvents: boolean, read?: EngineRead): void {
@@ -411,7 +420,7 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
       this.#isReading = false
     }
     this.#session.health.resume(this)
-    if (this.isStopped || this.#filtersChanged) return undefined
+    if (this.isStopped || !this.#areFiltersCurrent()) return undefined
     this.#first = undefined
     const { upTo = this.position, checkpoint } = this.#parts[this.#delivered++] ?? {}
     this.#nextCheckpoint = (this.#session.isRemote && checkpoint) || upTo

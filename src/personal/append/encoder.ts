@@ -69,7 +69,7 @@ export class PersonalEncoder implements EventEncoder {
     const mixed = this.envelopes?.isSynchronous === false ? 'waits' : undefined
     const filters = personal?.blind(given, argument, mixed) ?? given
     this.envelopes?.addCondition(filters, afterAt, argument)
-    if (personal && filters.some(({ payload }) => payload !== undefined)) {
+    if (filters.some(({ payload }) => payload !== undefined)) {
       this.#owner.conditions ??= []
       this.#owner.conditions.push({ filters, argument })
     }
@@ -123,7 +123,7 @@ export class PersonalEncoder implements EventEncoder {
     const hasEnvelopes = this.envelopes?.hasAny === true || this.#copies.hasAny
     // An append that has paused may get its envelopes after its header was handed over.
     const mayDepend =
-      declarations.personal !== undefined && (!isPacked || this.#owner.conditions !== undefined)
+      this.#owner.conditions !== undefined || (!isPacked && declarations.personal !== undefined)
     if (!hasEnvelopes && !mayDepend) return
     packer.view.setUint32(at + APPEND.outdatedBy, declarations.mark, true)
     declarations.hasMarks = true

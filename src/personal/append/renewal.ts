@@ -7,7 +7,9 @@ import type { EncodedAppend } from '../../core/append/event-encoder.js'
 import { markAt, refuseAppend, setMark } from '../../core/append/packed.js'
 import { eventsOf, unpack } from '../../core/append/packed-events.js'
 import { isEnvelopeType } from '../../core/codec/envelope-type.js'
+import { declarationChanged } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
+import type { Session } from '../../core/read/session.js'
 import type { KnownDeclarations } from '../read/known-declarations.js'
 import { type Copy, type CopyRecorder, recheckAfterStoring } from './copied-envelopes.js'
 import { checkEnvelope } from './raw-envelopes.js'
@@ -27,6 +29,7 @@ export interface Renewing {
 /** Gives each append the mark of the current declaration. One that fails a check is refused, and gets a `refusal`. */
 export async function renewAppends(
   store: Renewing,
+  session: Session,
   appends: readonly (readonly [packed: Uint8Array, owner: RenewableAppend])[],
 ): Promise<void> {
   const { declarations } = store
@@ -39,8 +42,11 @@ export async function renewAppends(
       setMark(packed, 0, mark)
       if (owner.refusal !== undefined) continue
       try {
-        for (const { filters, argument } of owner.conditions ?? [])
+        for (const { filters, argument } of owner.conditions ?? []) {
           await declarations.whenChecked(filters, argument, owner.signal)
+          if (session.withOtherNames(filters, argument).length > filters.length)
+            throw declarationChanged()
+        }
         await recordHidden(store, packed, owner)
       } catch (error) {
         owner.refusal = error

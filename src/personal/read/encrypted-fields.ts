@@ -12,7 +12,6 @@ import type { Session } from '../../core/read/session.js'
 import { querySpec } from '../../core/read/spec.js'
 import type { Window } from '../../core/read/window.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { type MixedField, mixedRefused } from './mixed-fields.js'
 import { isUndecryptable } from './undecryptable.js'
 
 export interface EncryptedEvent {
@@ -49,16 +48,4 @@ function hasEncrypted(event: RecordedEvent, fields: readonly string[]): boolean 
   if (unseen.length === 0) return false
   const payload = payloadBeforeUpcast(event)
   return isRecord(payload) && unseen.some((name) => Object.hasOwn(payload, name))
-}
-
-/** Rejects if a filter on mixed fields would miss any event in a window. */
-export async function refuseIfEventsMissed(
-  session: Session,
-  mixed: readonly MixedField[],
-  window: Window,
-): Promise<void> {
-  for (const one of mixed) {
-    const found = await findEncrypted(session, one.events, [one.field], window)
-    if (found !== undefined) throw mixedRefused(one, found.position)
-  }
 }

@@ -2,19 +2,13 @@
 
 import type { FilterRewriter, Selection } from '../../core/payload-hook.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
-import type { Session } from '../../core/read/session.js'
-import type { Window } from '../../core/read/window.js'
-import { refuseIfEventsMissed } from './encrypted-fields.js'
-import type { MixedField } from './mixed-fields.js'
 import type { PersonalData } from './personal-data.js'
 
 export class PersonalFilters implements FilterRewriter {
   readonly personal: PersonalData
-  readonly #session: Session
 
-  constructor(personal: PersonalData, session: Session) {
+  constructor(personal: PersonalData) {
     this.personal = personal
-    this.#session = session
   }
 
   hasNames(fact: string, names: readonly string[]): boolean {
@@ -25,27 +19,9 @@ export class PersonalFilters implements FilterRewriter {
     return this.personal.withOtherNames(filters, argument)
   }
 
-  /**
-   * A read fails if its filters would miss events that have a mixed field encrypted (see mixed-fields.ts). That check runs
-   * after the first batch is fetched, so that it covers every event that the read can see.
-   */
-  forQuery(
-    given: readonly CheckedFilter[],
-    window: Window,
-  ): ReturnType<FilterRewriter['forQuery']> {
-    const mixed: MixedField[] = []
-    const filters = this.personal.blind(given, 'filter', mixed)
-    const select = this.selectionFor(filters)
-    if (mixed.length === 0) return { filters, select }
-    let checked: Promise<void> | undefined
-    return {
-      filters,
-      select: async (events, head) => {
-        checked ??= refuseIfEventsMissed(this.#session, mixed, window)
-        await checked
-        return select?.(events, head) ?? [...events]
-      },
-    }
+  /** A mixed field is allowed, because missed-events.ts looks for events that have it encrypted. */
+  forQuery(filters: readonly CheckedFilter[]): readonly CheckedFilter[] {
+    return this.personal.blind(filters, 'filter', [])
   }
 
   forFollower(filters: readonly CheckedFilter[]): readonly CheckedFilter[] {

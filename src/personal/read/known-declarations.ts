@@ -48,6 +48,8 @@ export class KnownDeclarations {
   /** Who checks the stored events for unchecked fields. `failed` means that this process's last attempt has failed. */
   checker: 'others' | 'self' | 'failed' = 'others'
   isClosing = false
+  /** Returns the engine's own copy of the history, which another thread or process may have changed. See `newest`. */
+  ofEngine: (() => DeclarationHistory | undefined) | undefined
   #index: BlindIndex | undefined
   #found: StoredInClear | undefined
   #historyAtStart = this.history
@@ -95,6 +97,21 @@ export class KnownDeclarations {
       this.#update()
     }
     for (const listener of this.#listeners) listener()
+  }
+
+  /**
+   * The history as of every event that this process can read. The writer's message about a change may come later than
+   * such an event, unless both come over one connection.
+   */
+  get newest(): DeclarationHistory {
+    const other = this.ofEngine?.()
+    return other !== undefined && other.revision > this.history.revision ? other : this.history
+  }
+
+  /** Follows `newest` from now on. Do not call it while an append is being packed. */
+  refresh(): void {
+    const { newest } = this
+    if (newest !== this.history) this.setHistory(newest.text)
   }
 
   /** Calls back when the history has changed, or comes from another writer. Returns a function that unsubscribes. */

@@ -22,7 +22,7 @@ export class StatusSender {
 
   current(): LogStatus {
     this.#context.session.native.catchUpNow()
-    this.#declaration = knownDeclarations(this.#context.queue).history.text
+    this.#declaration = knownDeclarations(this.#context.queue).newest.text
     return { ...this.#read(), declaration: this.#declaration }
   }
 
@@ -59,7 +59,7 @@ export class StatusSender {
     const known = this.#known
     // The change count takes one call into the engine, whereas the whole status takes six.
     const changes = session.addon.changeCountNow()
-    const declaration = knownDeclarations(this.#context.queue).history.text
+    const declaration = knownDeclarations(this.#context.queue).newest.text
     const isDeclared = declaration === this.#declaration
     const isSame =
       isDeclared &&

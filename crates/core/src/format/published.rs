@@ -23,6 +23,9 @@ const VERSION: u32 = 1;
 const LEN: usize = 96;
 const CRC_AT: usize = LEN - 4;
 const PAGE: u64 = 4096;
+/// The revision of the declaration of personal data follows the contents. It is only a hint that readers
+/// must load the declaration again, so it has no CRC.
+const REVISION_AT: u64 = LEN as u64;
 /// The number of low bits used for flags. The remaining bits of the word identify the mount.
 const FLAG_BITS: u32 = 8;
 /// How often to try reading the page. A reader may see it half-written, but only for an instant.
@@ -226,6 +229,23 @@ impl PublishedPage {
             std::hint::spin_loop();
         }
         None
+    }
+
+    /// Reads the revision of the declaration of personal data; 0 if none was published.
+    pub(crate) fn revision(&self) -> u32 {
+        let mut bytes = [0; 4];
+        read_exact_at(&*self.file, &mut bytes, REVISION_AT)
+            .map_or(0, |()| u32::from_le_bytes(bytes))
+    }
+
+    /// Shows that revision to the readers of a directory, unless they see it already.
+    pub(crate) fn publish_revision(fs: &dyn Fs, directory: &Path, revision: u32) -> Result<()> {
+        let path = directory.join(NAME);
+        let page = Self::new(fs.open(&path, OpenMode::Write).at(&path)?, path);
+        if page.revision() != revision {
+            page.file.write_at(&revision.to_le_bytes(), REVISION_AT).at(&page.path)?;
+        }
+        Ok(())
     }
 
     /// Waits up to `most` for the writer to call `wake`. Returns false immediately if the page's CRC is no
