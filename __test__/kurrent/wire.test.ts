@@ -1,6 +1,7 @@
 // The codec, and callers that send what no client would: malformed messages, huge counts, costly filters, or nothing.
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
+import type { Http2Session } from 'node:http2'
 import { fromJSON, type MessageTypeDefinition } from '@grpc/proto-loader'
 import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
@@ -451,4 +452,17 @@ test('an expression that is taken means what it means to RegExp', async () => {
     cases(300),
   )
   expect(compared).toBeGreaterThan(50)
+})
+
+test('a read whose request lags behind its headers is prompted by a frame that needs no answer', async () => {
+  const { client } = await withClient()
+  await client.append('s')
+  const { stream, ended } = client.open(`${STREAMS}/Read`)
+  const session = stream.session as Http2Session
+  const first = await Promise.race(
+    ['altsvc', 'ping'].map((frame) => once(session, frame).then(() => frame)),
+  )
+  expect(first).toBe('altsvc')
+  stream.end(framed(ReadRequest, { options: { stream: { name: 's', start: true }, count: 1 } }))
+  expect(await ended).toMatchObject({ status: 'OK', messages: [expect.anything()] })
 })

@@ -1,5 +1,10 @@
 // One gRPC call on its HTTP/2 stream. It reads the requests, sends the responses, and ends the call with a status.
-import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
+import {
+  constants,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2'
 import { overloaded } from '../../core/errors/errors.js'
 import { clearTimeout, setImmediate, setTimeout } from '../../core/loop/platform.js'
 import { resultBudget } from '../../core/loop/turn-budget.js'
@@ -153,13 +158,16 @@ export class GrpcExchange {
   }
 
   /**
-   * Pings a caller whose request did not arrive with its headers. A client that uses Nagle's algorithm would otherwise wait 40
-   * ms for TCP's delayed acknowledgement.
+   * Sends a frame to a caller whose request did not arrive with its headers. A client that uses Nagle's algorithm would otherwise
+   * wait 40 ms for TCP's delayed acknowledgement. The frame must not be one that the client answers, such as PING, because its next
+   * call would then wait for the acknowledgement of that answer. Clients ignore an ALTSVC that offers nothing.
    */
   prompt(): void {
     setImmediate(() => {
-      const { session, readableEnded } = this.#stream
-      if (!readableEnded && !this.isOver && session?.destroyed === false) session.ping(() => {})
+      const { readableEnded, id } = this.#stream
+      const session = this.#stream.session as ServerHttp2Session | undefined
+      if (!readableEnded && !this.isOver && session?.destroyed === false)
+        session.altsvc('clear', id as number)
     })
   }
 
