@@ -152,8 +152,9 @@ export class NeedRecords {
 
   /** Returns null for a value that may be lost. */
   async #get(name: string): Promise<Uint8Array | undefined | null> {
+    if (this.#isInMemory || this.#unstored.has(name)) return this.#unstored.get(name)
     try {
-      return this.#unstored.get(name) ?? (await this.#state.get('model', name))
+      return await this.#state.get('model', name)
     } catch (error) {
       if (isStateLost(error)) return null
       throw error
@@ -170,6 +171,7 @@ export class NeedRecords {
 
   async #names(): Promise<string[]> {
     const names = new Set([...this.#unstored.keys()].filter((name) => name !== INCOMPLETE))
+    if (this.#isInMemory) return [...names]
     for await (const page of this.#state.find('model', NEED))
       for (const { name } of page) if (isWhole(name)) names.add(name)
     return [...names]
