@@ -19,7 +19,7 @@ const BYTES_PER_COST: usize = 16;
 /// Passing over more bytes than these costs no more, because their pages are not read.
 const PAGE_BYTES: usize = 4096;
 /// A probe may spend one part in this many of its budget without a match. Each match releases a share of the rest.
-const ADVANCE_PARTS: usize = 8;
+const ADVANCE_PARTS: usize = 16;
 /// The factor by which each further group of candidates is larger.
 const GROUP_GROWTH: u32 = 4;
 

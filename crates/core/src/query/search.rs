@@ -27,6 +27,10 @@ const PREFETCHED_PARTS: usize = 16;
 /// were hidden.
 const WANTED_GROWTH: u32 = 8;
 
+/// A step that must not wait is charged this multiple of a wildcard's cost. Entries of entities are slow to visit
+/// for their size, and a visit that overruns the step's time is repeated on another thread.
+const WILDCARD_CHARGE: usize = 8;
+
 /// Finds the events that match any of the filters.
 pub(super) struct Search {
     filters: Vec<Filter>,
@@ -256,7 +260,7 @@ impl Search {
         };
         if hits.is_none() {
             // Visiting the entities cannot be interrupted, so it is charged beforehand.
-            wait_policy::spend(cost.unwrap_or(0))?;
+            wait_policy::spend(cost.unwrap_or(0).saturating_mul(WILDCARD_CHARGE))?;
         }
         Ok(hits)
     }
