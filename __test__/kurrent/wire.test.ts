@@ -454,15 +454,16 @@ test('an expression that is taken means what it means to RegExp', async () => {
   expect(compared).toBeGreaterThan(50)
 })
 
-test('a read whose request lags behind its headers is prompted by a frame that needs no answer', async () => {
+test('each part of a read is prompted by a frame that needs no answer', async () => {
   const { client } = await withClient()
   await client.append('s')
   const { stream, ended } = client.open(`${STREAMS}/Read`)
   const session = stream.session as Http2Session
-  const first = await Promise.race(
-    ['altsvc', 'ping'].map((frame) => once(session, frame).then(() => frame)),
-  )
-  expect(first).toBe('altsvc')
-  stream.end(framed(ReadRequest, { options: { stream: { name: 's', start: true }, count: 1 } }))
+  const nextFrame = () =>
+    Promise.race(['altsvc', 'ping'].map((frame) => once(session, frame).then(() => frame)))
+  expect(await nextFrame()).toBe('altsvc')
+  stream.write(framed(ReadRequest, { options: { stream: { name: 's', start: true }, count: 1 } }))
+  expect(await nextFrame()).toBe('altsvc')
+  stream.end()
   expect(await ended).toMatchObject({ status: 'OK', messages: [expect.anything()] })
 })

@@ -61,6 +61,8 @@ export class GrpcExchange {
   #unread = 0
   #onStop: (() => void) | undefined
   #isOver = false
+  /** Set once `prompt()` has looked at the request, so that it looks again after the next part. */
+  #promptsAgain = false
   #trailers: Record<string, string> = OK
   #aborter: AbortController | undefined
   #deadline: NodeJS.Timeout | undefined
@@ -158,12 +160,14 @@ export class GrpcExchange {
   }
 
   /**
-   * Sends a frame to a caller whose request did not arrive with its headers. A client that uses Nagle's algorithm would otherwise
-   * wait 40 ms for TCP's delayed acknowledgement. The frame must not be one that the client answers, such as PING, because its next
-   * call would then wait for the acknowledgement of that answer. Clients ignore an ALTSVC that offers nothing.
+   * Sends a frame whenever the request has arrived only in part. A client that uses Nagle's algorithm would otherwise hold back the
+   * rest for 40 ms, until TCP's delayed acknowledgement. The frame must not be one that the client answers, such as PING, because
+   * its next call would then wait for the acknowledgement of that answer. Clients ignore an ALTSVC that offers nothing.
    */
   prompt(): void {
+    this.#promptsAgain = false
     setImmediate(() => {
+      this.#promptsAgain = true
       const { readableEnded, id } = this.#stream
       const session = this.#stream.session as ServerHttp2Session | undefined
       if (!readableEnded && !this.isOver && session?.destroyed === false)
@@ -193,6 +197,7 @@ export class GrpcExchange {
               'The request has more than one message: send exactly one.',
             )
           this.hold(frames.length)
+          if (this.#promptsAgain) this.prompt()
         } catch (error) {
           this.fail(error)
         }
