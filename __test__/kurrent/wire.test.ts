@@ -295,11 +295,18 @@ test('an append whose connection is lost before its end writes nothing', async (
   expect(await store.head()).toBe(-1)
 })
 
-test('a reader that holds its request back is pinged', async () => {
-  const { stream, ended } = (await withClient()).client.open(`${STREAMS}/Read`)
-  await once(stream.session as NodeJS.EventEmitter, 'ping')
-  stream.end(framed(ReadRequest, { options: { all: {}, count: 1 } }))
-  expect((await ended).status).toBe('OK')
+test('each part of a read is prompted by a frame that needs no answer', async () => {
+  const { client } = await withClient()
+  await client.append('s')
+  const { stream, ended } = client.open(`${STREAMS}/Read`)
+  const session = stream.session as Http2Session
+  const nextFrame = () =>
+    Promise.race(['altsvc', 'ping'].map((frame) => once(session, frame).then(() => frame)))
+  expect(await nextFrame()).toBe('altsvc')
+  stream.write(framed(ReadRequest, { options: { stream: { name: 's', start: true }, count: 1 } }))
+  expect(await nextFrame()).toBe('altsvc')
+  stream.end()
+  expect(await ended).toMatchObject({ status: 'OK', messages: [expect.anything()] })
 })
 
 test('each append of a batch gets its own answer, also if parts alternate', async () => {
@@ -452,18 +459,4 @@ test('an expression that is taken means what it means to RegExp', async () => {
     cases(300),
   )
   expect(compared).toBeGreaterThan(50)
-})
-
-test('each part of a read is prompted by a frame that needs no answer', async () => {
-  const { client } = await withClient()
-  await client.append('s')
-  const { stream, ended } = client.open(`${STREAMS}/Read`)
-  const session = stream.session as Http2Session
-  const nextFrame = () =>
-    Promise.race(['altsvc', 'ping'].map((frame) => once(session, frame).then(() => frame)))
-  expect(await nextFrame()).toBe('altsvc')
-  stream.write(framed(ReadRequest, { options: { stream: { name: 's', start: true }, count: 1 } }))
-  expect(await nextFrame()).toBe('altsvc')
-  stream.end()
-  expect(await ended).toMatchObject({ status: 'OK', messages: [expect.anything()] })
 })
