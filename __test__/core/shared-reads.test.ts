@@ -101,6 +101,20 @@ test.each([3, 700, 20_000])('each gets a burst of %i events once, and in order',
   for (const one of all) expect([one.position, one.live]).toEqual([2 * count - 1, true])
 })
 
+test('more subscribers than one turn serves each get every event', async () => {
+  const store = await memoryStore()
+  const { all, first } = await waiting(
+    store,
+    upTo(300).map(() => A),
+  )
+  const reading = all.map(async (one, nth) => [
+    (await first[nth])?.position,
+    ...(await rest(one, 4)),
+  ])
+  for (const _ of upTo(5)) await store.append(eventsOf('a', 1))
+  for (const own of await Promise.all(reading)) expect(own).toEqual(upTo(5))
+})
+
 test('the others go on when the first is aborted and the second is closed', async () => {
   const store = await memoryStore()
   const stop = new AbortController()

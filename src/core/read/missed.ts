@@ -34,12 +34,15 @@ export function countPurged(
 
 /** Adds up a follower's missed events as its position advances. */
 export class MissedEvents {
+  /** The number of missed events found so far, including those ahead of the current position. */
+  found = 0
   #passed = 0
   /** The gaps after the position that was last passed to `upTo()`. */
   #ahead: Gap[] = []
 
   add(gaps: readonly Gap[]): void {
     this.#ahead.push(...gaps)
+    for (const { events } of gaps) this.found += events
   }
 
   /** Returns the number of missed events up to a position. Positions must not decrease from call to call. */
@@ -49,10 +52,5 @@ export class MissedEvents {
       this.#passed += events
     }
     return this.#passed
-  }
-
-  /** The number of missed events found so far, including those ahead of the current position. */
-  get found(): number {
-    return this.#ahead.reduce((sum, { events }) => sum + events, this.#passed)
   }
 }

@@ -120,6 +120,8 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
   #sharedRead: SharedRead | undefined
   /** Whether it has shared its current batch, so that others will need the same next one. */
   #isInStep = false
+  /** The events with which a shared read has just ended its wait. */
+  #taken: readonly RecordedEvent<E>[] | undefined
   readonly #batches = new DeliveredBatches()
   #isReading = false
   /** Whether a compaction replaced files during the current read. */
@@ -258,9 +260,13 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
         this.#notifyAt = this.#isLive ? positionOf(this.#checkpoint) + idleEvents : -1
         const mayWait = this.#isLive || (this.#isInStep && this.#cursor === undefined)
         const hasEvents = !mayWait || (await this.#wait())
+        const taken = this.#taken
+        this.#taken = undefined
         if (this.#filtersChanged) continue
         const batch = hasEvents
-          ? await this.#read()
+          ? taken
+            ? this.#accept(taken, true)
+            : await this.#read()
           : { events: [], upTo: this.position, live: true }
         if (batch === undefined || this.isStopped || this.#filterError !== undefined) continue
         if (batch.events.length > 0 || !batch.live || batch.upTo >= this.#notifyAt) return batch
@@ -355,7 +361,11 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
   }
 
   take(upTo: number, batch: PackedBatch): void {
-    this.#cursor = new Cursor(this.#request).beginWith(this.#decode(batch, true))
+    const decoded = this.#decode(batch, true)
+    // A cursor divides a batch into parts, and waits for keys. Most live batches need neither.
+    if (batch.parts.length === 1 && (this.#request.prepare ?? this.#select) === undefined)
+      this.#taken = decoded.items(0, decoded.count)
+    else this.#cursor = new Cursor(this.#request).beginWith(decoded)
     this.wake(upTo, true)
   }
 
@@ -419,6 +429,11 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
     } finally {
       this.#isReading = false
     }
+    return this.#accept(events, cursor.hasEnded)
+  }
+
+  /** Takes the events of the current batch's next part. `hasEnded` says that their read has no more. */
+  #accept(events: readonly RecordedEvent<E>[], hasEnded: boolean): FollowedBatch<E> | undefined {
     this.#session.health.resume(this)
     if (this.isStopped || !this.#areFiltersCurrent()) return undefined
     this.#first = undefined
@@ -428,8 +443,8 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
       this.missed.add(this.#gaps.filter(({ last }) => last <= upTo))
       this.#gaps = this.#gaps.filter(({ last }) => last > upTo)
     }
-    this.#isLive = cursor.hasEnded && (this.#isAtEnd || !this.#isInStep)
-    if (cursor.hasEnded) this.#endCursor()
+    this.#isLive = hasEnded && (this.#isAtEnd || !this.#isInStep)
+    if (hasEnded) this.#endCursor()
     if (this.#mustRelease) this.releaseFiles()
     return { events, upTo, checkpoint, live: this.#isLive }
   }

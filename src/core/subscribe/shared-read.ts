@@ -7,6 +7,7 @@
 
 import type { EngineRead } from '../addon/binding.js'
 import { setImmediate } from '../loop/platform.js'
+import { resultBudget } from '../loop/turn-budget.js'
 import type { ReadTurns } from '../read/read-turns.js'
 import { Cursor } from '../read/reading.js'
 import type { Session } from '../read/session.js'
@@ -21,6 +22,9 @@ export interface Sharer extends Pick<Waiter, 'position' | 'notifyAt' | 'wake'> {
   /** Ends its wait with a batch, which begins after `upTo`. */
   take(upTo: number, batch: PackedBatch): void
 }
+
+/** The number of followers that get a batch between two checks of the event loop's budget. */
+const SHARERS_AT_ONCE = 32
 
 /** The reads that have not begun, and can therefore be joined, by their key. */
 const joinable = new WeakMap<Session, Map<string, SharedRead>>()
@@ -39,6 +43,7 @@ export class SharedRead implements Waiter {
   /** Whether it is registered with the session's wake-ups. */
   #isWaiting = false
   #cursor: Cursor<PackedBatch> | undefined
+  #turns: ReadTurns | undefined
 
   /**
    * Makes a follower wait for the read that `key` identifies. Returns undefined if the follower should read by itself.
@@ -115,27 +120,37 @@ export class SharedRead implements Waiter {
 
   async #share(read: EngineRead | undefined): Promise<void> {
     // After an error each follower reads by itself, and handles its own.
-    const batch = await this.#read(read).catch(() => undefined)
+    const current = await this.#read(read).catch(() => undefined)
+    let batch: PackedBatch | undefined
+    let count = 0
     for (const sharer of this.#sharers) {
+      if (count++ % SHARERS_AT_ONCE === 0) batch = current?.()
       if (batch === undefined) sharer.wake(this.#position, true)
       else sharer.take(this.#position, batch)
+      // Waiting lets these subscribers run, so that their work counts against the budget.
+      if (count % SHARERS_AT_ONCE === 0)
+        await (resultBudget.isSpent() ? resultBudget.nextTurn(this.#turns) : undefined)
     }
   }
 
-  async #read(read: EngineRead | undefined): Promise<PackedBatch | undefined> {
+  /** Resolves with a function that returns the batch, for as long as another read would have the same events. */
+  async #read(read: EngineRead | undefined): Promise<() => PackedBatch | undefined> {
     const session = this.#session
     const sharers = [...this.#sharers]
     const first = sharers[0] as Sharer
     // The spec is copied, because its buffer is reused.
     const spec = new Uint8Array(first.specAfter(this.#position))
     const { turns } = first
-    const { source, hasCold } = session
+    // A read for several tokens must not wait for the other work of one of them.
+    if (sharers.every((one) => one.turns === turns)) this.#turns = turns
+    const { source, hasCold, native } = session
+    const removals = (): number => native.deletionEpoch + native.expiries
+    const before = removals()
     this.#cursor = new Cursor({
       session,
       limit: undefined,
       signal: undefined,
-      // A read for several tokens must not wait for the other work of one of them.
-      turns: sharers.every((one) => one.turns === turns) ? turns : undefined,
+      turns: this.#turns,
       spec: () => spec,
       decode(bytes, own) {
         const items = () => [packedBatchOf(bytes, own, hasCold)]
@@ -145,7 +160,9 @@ export class SharedRead implements Waiter {
     if (read !== undefined) this.#cursor.adopt(read)
     const [batch] = (await this.#cursor.pull()) ?? []
     this.#cursor.cancel()
-    // After a compaction, the batch would keep replaced files that its followers have already released.
-    return session.source === source ? batch : undefined
+    // After a compaction, the batch would keep replaced files that its followers have already released. Its memory is
+    // gone if the program has transferred that of another short read.
+    return () =>
+      session.source === source && removals() === before && batch?.bytes.length ? batch : undefined
   }
 }

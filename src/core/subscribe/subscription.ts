@@ -74,6 +74,10 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   readonly #path: string | undefined
   readonly #missedCheck: MissedCheck
   #missedInBatch = 0
+  /** The number of missed events up to the end of the current batch. */
+  #missedFound = 0
+  /** The position at which the latest batch was requested. */
+  #askedAt = -1
   readonly #emitter = new EventEmitter()
   #settle!: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
   /** The current batch, and the number of its events that were delivered. */
@@ -105,7 +109,7 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<RecordedEvent<E>, undefined> {
-    return this.#iterator(() => this.#nextEvent())
+    return this.#iterator(() => Promise.resolve(this.#nextEvent()))
   }
 
   batches(): AsyncIterable<readonly RecordedEvent<E>[], undefined> {
@@ -124,14 +128,14 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return iterator
   }
 
-  #nextEvent(): Promise<Result<RecordedEvent<E>>> {
+  #nextEvent(): Result<RecordedEvent<E>> | Promise<Result<RecordedEvent<E>>> {
     const { events } = this.#batch
-    if (this.#delivered < events.length && !this.#follower.isStopped) {
-      const value = events[this.#delivered++] as RecordedEvent<E>
-      return Promise.resolve({ done: false, value })
-    }
-    return this.#fill(Number.POSITIVE_INFINITY).then((isMore) => (isMore ? this.#nextEvent() : END))
+    if (this.#delivered < events.length && !this.#follower.isStopped)
+      return { done: false, value: events[this.#delivered++] as RecordedEvent<E> }
+    return this.#fill(Number.POSITIVE_INFINITY).then(this.#nextEventIfMore)
   }
+
+  readonly #nextEventIfMore = (isMore: boolean) => (isMore ? this.#nextEvent() : END)
 
   async #nextBatch(): Promise<Result<readonly RecordedEvent<E>[]>> {
     // A concurrent loop over single events may have consumed part of this batch, or all of the next one.
@@ -145,43 +149,58 @@ export class LogSubscription<E extends EventType> implements Subscription<E> {
     return { done: false, value }
   }
 
-  /** Gets the next batch. Returns false at the end. Calls that overlap share one batch. */
+  /**
+   * Gets the next batch. Returns false at the end. Calls that overlap share one batch. It takes as few promises as it
+   * can, because with a shared read they are most of a subscriber's cost.
+   */
   #fill(idleEvents: number): Promise<boolean> {
-    this.#filling ??= this.#next(idleEvents).finally(() => {
-      this.#filling = undefined
-    })
+    this.#filling ??= this.#ask(idleEvents).then(this.#receive, this.#fail)
     return this.#filling
   }
 
-  async #next(idleEvents: number): Promise<boolean> {
+  #ask(idleEvents: number): Promise<FollowedBatch<E> | undefined> {
     try {
       if (this.#batch.live && !this.#isLive && !this.#follower.isStopped) {
         this.#isLive = true
         this.#settle.resolve()
         this.#emitter.emit('caughtUp', this.position)
       }
-      const before = this.position
-      const missedBefore = this.#follower.missed.found
-      const batch = await this.#follow(idleEvents)
+      this.#askedAt = this.position
+      return this.#follow(idleEvents)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  readonly #receive = (batch: FollowedBatch<E> | undefined): boolean => {
+    this.#filling = undefined
+    try {
       if (batch === undefined) {
         this.#end(subscriptionClosed())
         return false
       }
-      this.#missedInBatch = this.#follower.missed.found - missedBefore
+      const { found } = this.#follower.missed
+      this.#missedInBatch = found - this.#missedFound
+      this.#missedFound = found
       if (this.#missedCheck.refuses(this.#missedInBatch, batch.live)) throw eventsMissed()
       this.#before = this.#batch.checkpoint ?? this.#before
       this.#batch = batch
       this.#delivered = 0
       if (this.#isLive && !batch.live) {
         this.#isLive = false
-        this.#emitter.emit('fellBehind', before)
+        this.#emitter.emit('fellBehind', this.#askedAt)
       }
       return true
     } catch (error) {
-      this.#publishEnd?.(error)
-      this.#end(error)
-      throw error
+      return this.#fail(error)
     }
+  }
+
+  readonly #fail = (error: unknown): never => {
+    this.#filling = undefined
+    this.#publishEnd?.(error)
+    this.#end(error)
+    throw error
   }
 
   #follow(idleEvents: number): Promise<FollowedBatch<E> | undefined> {
