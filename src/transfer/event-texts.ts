@@ -262,6 +262,12 @@ class EventSplitter {
   }
 }
 
+/** Returns the events of a short text in UTF-8. */
+export function eventTextsIn(bytes: Buffer): EventText[] {
+  const splitter = new EventSplitter()
+  return splitter.push(bytes).concat(splitter.end())
+}
+
 /** A stream may yield a whole file as one chunk. */
 const PIECE_BYTES = 256 * 1024
 

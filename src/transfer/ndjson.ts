@@ -209,7 +209,7 @@ function metadataOf({ metadata, metadataIs }: Line, json: string): unknown {
 
 /** Whether a value has the form in which an export writes bytes. */
 function isBytesValue(value: unknown): boolean {
-  return isRecord(value) && Object.keys(value).join() === 'base64'
+  return isRecord(value) && 'base64' in value && Object.keys(value).join() === 'base64'
 }
 
 function bytesOf(value: unknown, member: string): Bytes {

@@ -32,9 +32,9 @@ export function notUuid(argument: string, value: unknown): Error {
 export const uuidProblem = (value: unknown): string =>
   `must be a UUID like '0190163d-8694-739b-aea5-966c26f8ad91', not ${describe(value)}`
 
-const ignored = new Uint8Array(16)
+const scratch = new Uint8Array(16)
 
-export const isUuid = (value: unknown): value is string => parseUuid(ignored, 0, value)
+export const isUuid = (value: unknown): value is string => parseUuid(scratch, 0, value)
 
 /** Returns the 16 bytes of a UUID. */
 export function uuidBytes(id: unknown): Uint8Array {
@@ -117,7 +117,10 @@ export function uuidFrom(...args: [string]): string {
       'is empty: every caller with a missing value would get the same UUID',
     )
   }
-  const bytes = hash('sha1', Buffer.concat([NAMESPACE, Buffer.from(text)]), 'buffer')
+  // A digest as a Buffer would take longer to allocate than to compute.
+  const digest = hash('sha1', Buffer.concat([NAMESPACE, Buffer.from(text)]), 'binary')
+  const bytes = scratch
+  for (let at = 0; at < 16; at++) bytes[at] = digest.charCodeAt(at)
   bytes[6] = ((bytes[6] as number) & 0x0f) | 0x50
   bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
   return readUuid(bytes, 0)

@@ -37,14 +37,15 @@ export function nsOfMs(ms: number, argument: string, what: string): bigint {
 
 const atMostMax = (ns: bigint): bigint => (ns > MAX_NS ? MAX_NS : ns)
 
-export function clockOfNs(ns: bigint): Bytes {
-  const bytes = new Uint8Array(8)
-  new DataView(bytes.buffer).setBigUint64(0, ns, false)
-  return bytes
-}
-
 /** Copying a clock here is faster than making a view of it. */
 const scratch = new DataView(new ArrayBuffer(8))
+
+export function clockOfNs(ns: bigint): Bytes {
+  scratch.setBigUint64(0, ns, false)
+  const bytes = new Uint8Array(8)
+  for (let at = 0; at < 8; at++) bytes[at] = scratch.getUint8(at)
+  return bytes
+}
 
 export function nsOfClock(clock: Uint8Array): bigint {
   for (let at = 0; at < 8; at++) scratch.setUint8(at, clock[at] as number)

@@ -1,6 +1,7 @@
 // Parses and formats timestamps, in ISO 8601 and in the formats that databases print.
 
 export const NS_PER_MS = 1_000_000n
+const DAY_SECONDS = 86_400
 const DAY_NS = 86_400_000n * NS_PER_MS
 
 /** A parsed timestamp. */
@@ -32,22 +33,26 @@ export function readTime(given: string): TextTime | string {
     return `there is no day ${year}-${month}-${day}`
   }
   if (second === '60') return "a leap second has no time of its own: write ':59'"
-  const time = `${hour ?? '00'}:${minute}:${second}`
-  // 24:00:00 is allowed, and means the start of the next day.
-  const isEnd = time === '24:00:00' && !/[1-9]/.test(fraction)
-  if (!(isEnd || (Number(hour ?? 0) < 24 && Number(minute) < 60 && Number(second) < 60))) {
-    return `there is no ${time}`
-  }
-  const [, sign, hours = '0', minutes = '0'] = /^([+-])(\d\d):?(\d\d)?$/.exec(zone ?? '') ?? []
-  if (Number(hours) > 23 || Number(minutes) > 59) return `there is no zone ${zone}`
-  const offsetMs = (Number(hours) * 60 + Number(minutes)) * (sign === '-' ? -60_000 : 60_000)
   const seconds = (Number(hour ?? 0) * 60 + Number(minute)) * 60 + Number(second)
+  // 24:00:00 is allowed, and means the start of the next day.
+  const isOfDay = seconds < DAY_SECONDS || (seconds === DAY_SECONDS && !/[1-9]/.test(fraction))
+  if (!isOfDay || Number(minute) > 59 || Number(second) > 59)
+    return `there is no ${hour}:${minute}:${second}`
+  const offsetMs = zone === undefined || zone === 'Z' ? 0 : offsetOf(zone)
+  if (Number.isNaN(offsetMs)) return `there is no zone ${zone}`
   const ns =
     BigInt(start + seconds * 1000 - offsetMs) * NS_PER_MS +
-    BigInt(fraction.slice(0, 9).padEnd(9, '0'))
+    BigInt(Number(fraction.slice(0, 9)) * 10 ** Math.max(9 - fraction.length, 0))
   const isDay = hour === undefined
   const unitNs = fraction.length > 6 ? 1n : fraction.length > 3 ? 1000n : NS_PER_MS
   return { ns, spanNs: isDay ? DAY_NS : unitNs, isDay, hasZone: zone !== undefined }
+}
+
+/** Returns the milliseconds by which a zone is ahead of UTC, or NaN if there is no such zone. */
+function offsetOf(zone: string): number {
+  const [, sign, hours = '0', minutes = '0'] = /^([+-])(\d\d):?(\d\d)?$/.exec(zone) ?? []
+  if (Number(hours) > 23 || Number(minutes) > 59) return Number.NaN
+  return (Number(hours) * 60 + Number(minutes)) * (sign === '-' ? -60_000 : 60_000)
 }
 
 /** The likely unit of a numeric timestamp, by the number of digits that present-day times have in it. */
