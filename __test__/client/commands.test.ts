@@ -16,6 +16,8 @@ const voucher: Fold<Voucher> = {
   },
 }
 const spent = () => ({ fact: 'spent' })
+/** So many events do not come back with the receipt. */
+const spentOften = () => Array.from({ length: 65 }, spent)
 
 async function setUp() {
   const { store, url } = await served()
@@ -39,6 +41,24 @@ test('what decide does to the state of a named fold has no effect', async () => 
   }
   expect(left).toEqual([1000, 700, 700, 400])
 })
+
+test.each([
+  ['few events', 'a', () => [spent(), { fact: 'other' }], 2, 700],
+  ['many events', 'a', spentOften, 3, 1000 - 65 * 300],
+  ['a query', { entity: 'a' }, () => ['a', 'b'].map((entity) => ({ entity, ...spent() })), 3, 700],
+])(
+  'a command with %s reads its events back only if it must',
+  async (_, over, decide, count, cents) => {
+    const { client } = await setUp()
+    let requests = 0
+    interceptFetch((send) => {
+      requests++
+      return send()
+    })
+    const { state } = await client.execute({ ...voucher, facts: ['spent'] }, over as string, decide)
+    expect([requests, state.cents]).toEqual([count, cents])
+  },
+)
 
 test('a command whose append cannot be sent rejects with the reason of its signal', async () => {
   const { store, client } = await setUp()
@@ -79,7 +99,7 @@ test.each([
     controller.abort('too late')
     return silence(init)
   })
-  const command = client.execute(voucher, 'a', spent, { signal: controller.signal })
+  const command = client.execute(voucher, 'a', spentOften, { signal: controller.signal })
   await expect(command).rejects.toMatchObject({ code: 'ERR_ABORTED', written, cause: 'too late' })
 })
 

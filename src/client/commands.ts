@@ -19,7 +19,7 @@ import { changeDetector } from '../folds/commands/state-changes.js'
 import { initialStateOf } from '../folds/shared-objects.js'
 import type { AppendCondition, Awaitable, Filter, Fold, Receipt } from '../types/index.js'
 import { withAbortGrace } from './aborting.js'
-import { filtersFrom } from './decode.js'
+import { eventOf, filtersFrom } from './decode.js'
 import {
   checkUuid,
   copyOf,
@@ -86,6 +86,8 @@ interface FoldRequest {
   readonly token?: CallToken
   readonly onResponse?: (headers: Headers) => void
   readonly onApplied?: (position: number) => void
+  /** The events of a command's append, if its response had them. */
+  readonly lines?: readonly string[] | undefined
 }
 
 function inputOf(fold: Fold<unknown>, over: unknown): Input {
@@ -254,7 +256,7 @@ export class Commands {
       )
     for (let attempt = 1; ; attempt++) {
       const startedAt = Date.now()
-      const headers: Record<string, string> = {}
+      const headers: Record<string, string> = { prefer: 'lines' }
       // The guard is that of the earliest load.
       const onResponse = (response: Headers): void => {
         const guard = response.get(GUARD)
@@ -310,7 +312,7 @@ export class Commands {
             : `/commands/${command}${entity === undefined ? '' : `?entity=${encodeURIComponent(entity)}`}`
           const condition = isQuery ? { unless } : { expect }
           return await withAbortGrace(signal, async ({ signal, onWritten }) => {
-            const receipt = await this.#send(
+            const { lines, ...receipt } = await this.#send(
               path,
               events,
               { ...options, ...condition, signal },
@@ -325,7 +327,7 @@ export class Commands {
             const reads = loaded.map(async (one) => ({
               ...(await (one.hasChanged()
                 ? read(one, own)
-                : read(one, { ...own, after: one.version ?? one.head }, one))),
+                : read(one, { ...own, after: one.version ?? one.head, lines }, one))),
               version: isQuery
                 ? own.asOf
                 : (receipt.versions.get(one.entity as string) ?? one.version),
@@ -364,7 +366,7 @@ export class Commands {
     options: Fields<(typeof APPEND_KEYS)[number]>,
     more: Pick<TransportRequest, 'headers' | 'token' | 'turn' | 'onWritten'>,
     entityOf?: (index: number) => string | undefined,
-  ): Promise<Receipt> {
+  ): Promise<Receipt & Pick<FoldRequest, 'lines'>> {
     const { signal, unless, ...rest } = options
     const given = {
       events: Array.from(events, (event, index) => encodeEvent(event, index, entityOf?.(index))),
@@ -389,11 +391,12 @@ export class Commands {
     fold: Fold<unknown>,
     input: Input,
     initial: unknown,
-    { signal, token, onResponse, onApplied, ...reading }: FoldRequest,
+    { signal, token, onResponse, onApplied, lines, ...reading }: FoldRequest,
   ): Promise<Folded> {
     const { name, revision = 1 } = fold
     const named = name !== undefined && { name, revision: fold.upgrade ? undefined : revision }
     const body = { ...input, facts: copyOf(fold.facts), ...named, ...reading }
+    const { entity } = Object(input)
     let state = initial
     let end: FoldEnd = {}
     const onEnd = (last: FoldEnd): void => {
@@ -401,18 +404,29 @@ export class Commands {
         ? { ...last, unless: { ...last.unless, match: filtersFrom(last.unless.match as Filter[]) } }
         : last
     }
-    for await (const events of batchesOf(
-      this.#transport,
-      { path: '/folds', body: () => body, signal, token, ...(onResponse && { onResponse }) },
-      onEnd,
-      false,
-    )) {
+    // Only the server can match events against filters.
+    const batches =
+      lines && entity
+        ? [
+            lines
+              .map((line) => eventOf(line, false))
+              .filter(
+                (event) => event.entity === entity && fold.facts?.includes(event.fact) !== false,
+              ),
+          ]
+        : batchesOf(
+            this.#transport,
+            { path: '/folds', body: () => body, signal, token, ...(onResponse && { onResponse }) },
+            onEnd,
+            false,
+          )
+    for await (const events of batches) {
       for (const event of events) {
         if (event.erased && fold.decrypt !== false)
           throw keyMissing(`The encrypted event at position ${event.position}`, event.subject)
         const next = syncResult(applyEvent(fold, state, event), 'apply')
         if (next !== undefined) state = next
-        body.after = 'entity' in input ? event.version : event.position
+        body.after = entity ? event.version : event.position
         onApplied?.(event.position)
       }
     }

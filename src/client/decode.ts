@@ -44,7 +44,9 @@ function subjectOf(envelope: unknown): string {
  */
 export function memberAfter(line: string, name: string, from = 0): [start: number, end: number] {
   const start = line.indexOf(name, from) + name.length
-  let [at, depth, isInString] = [start, 0, false]
+  let at = start
+  let depth = 0
+  let isInString = false
   for (; at < line.length && (isInString || depth > 0 || line[at] !== ','); at++) {
     const character = line[at] as string
     if (character === '\\') at++
@@ -96,10 +98,8 @@ class ClientEvent implements EventView<string, unknown, unknown> {
       configurable: true,
     })
     const { position, version, entity, fact, scope, id, tags, contentType, occurredAt } = line
-    const [recordedAt, metadata] = [
-      new Date(`${line.recordedAt.slice(0, 23)}Z`),
-      Object(line.metadata),
-    ]
+    const recordedAt = new Date(`${line.recordedAt.slice(0, 23)}Z`)
+    const metadata = Object(line.metadata)
     const hasBytes = line.metadataIs === undefined && Object.keys(metadata).join() === 'base64'
     let payload = isBytes(line) ? this.bytes() : line.payload
     let subject: string | undefined

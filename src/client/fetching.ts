@@ -27,7 +27,8 @@ export async function* textsOf(response: Response, watched: Watch): AsyncGenerat
     yield await watched(response.text())
     return
   }
-  const [reader, decoder] = [(response.body as ReadableStream).getReader(), new TextDecoder()]
+  const reader = (response.body as ReadableStream).getReader()
+  const decoder = new TextDecoder()
   for (;;) {
     const { done, value } = await watched(reader.read())
     if (done) return

@@ -6,6 +6,8 @@ import { APPENDING_RESERVED, isReserved } from '../../core/append/reserved.js'
 import { invalidArgument } from '../../core/errors/errors.js'
 import { stringifyJson } from '../../core/loop/platform.js'
 import { demand } from '../../core/permissions.js'
+import { readAppended } from '../../core/read/by-position.js'
+import { SMALL_CALL_BYTES } from '../../remote/rpc/memory-budget.js'
 import type { Store } from '../../store.js'
 import { contextOf } from '../../store.js'
 import type { AppendOptions, NewEvent, Receipt } from '../../types/index.js'
@@ -15,12 +17,15 @@ import { type AppendBody, readPosted } from './bodies.js'
 import { appendBySource, hasCloudEvents, readCloudEvents } from './cloud-events.js'
 import { admittedConditions } from './conditions.js'
 import { asFailedPrecondition, etagAfter, expectedByHeaders } from './entity-tags.js'
+import { lineWriterOf } from './event-lines.js'
+import { gathered } from './gathering.js'
 import { guardedAppender } from './guards.js'
-import { numberOrText } from './parameters.js'
+import { numberOrText, prefers } from './parameters.js'
 import type { HttpCall } from './route.js'
 
 const KEY = 'Idempotency-Key'
 export const MAX_KEY_LENGTH = 255
+const MAX_LINES = 64
 
 export async function appendEvents(call: HttpCall): Promise<void> {
   const { store, exchange, parameters } = call
@@ -49,7 +54,7 @@ export async function appendEvents(call: HttpCall): Promise<void> {
         ? (guardedAppender(call)?.queue.append(events, options) ?? store.append(events, options))
         : appendWithKey(store, key, events, options)
     const receipt = await (incoming ? appendBySource(store, incoming, options, append) : append())
-    sendReceipt(call, receipt, '')
+    await sendReceipt(call, receipt, '')
   } catch (error) {
     throw inHeaders === undefined ? error : asFailedPrecondition(error)
   }
@@ -60,23 +65,47 @@ export async function admitAppend(call: HttpCall, body: AppendBody): Promise<App
   const { events, expect, unless } = body
   if (events.some((event) => isReserved(event?.entity)))
     demand(call.right, 'admin', APPENDING_RESERVED)
+  const { queue } = contextOf(call.store, 'append')
   // A repeated append without events returns the first receipt before its options are validated.
-  if (events.length === 0) await contextOf(call.store, 'append').queue.pack([], { expect, unless })
-  return unless === undefined ? body : { ...body, unless: await admittedConditions(call, unless) }
+  if (events.length === 0) await queue.pack([], { expect, unless })
+  const admitted =
+    unless === undefined ? body : { ...body, unless: await admittedConditions(call, unless) }
+  await gathered(queue)
+  return admitted
 }
 
 /**
  * `root` is the relative path from the route to the root, so that Location stays valid behind a proxy that adds a path prefix.
  */
-export function sendReceipt({ exchange, metrics }: HttpCall, receipt: Receipt, root: string): void {
+export async function sendReceipt(call: HttpCall, receipt: Receipt, root: string): Promise<void> {
+  const { exchange, metrics } = call
   exchange.session?.saw(receipt.lastPosition)
-  if (receipt.duplicate || receipt.count === 0) exchange.json(200, receipt, etagAfter(receipt))
-  else {
-    metrics.appended += receipt.count
-    exchange.json(201, receipt, {
-      location: `${root}events/${receipt.position}`,
-      ...etagAfter(receipt),
-    })
+  if (receipt.duplicate || receipt.count === 0)
+    return exchange.json(200, receipt, etagAfter(receipt))
+  metrics.appended += receipt.count
+  const lines = prefers(exchange.headers, 'lines') ? await linesOf(call, receipt) : undefined
+  exchange.json(201, lines ? { ...receipt, lines } : receipt, {
+    location: `${root}events/${receipt.position}`,
+    ...etagAfter(receipt),
+  })
+}
+
+/** Reads the events of a short append back, which saves its caller a request. Returns undefined unless it has them all. */
+async function linesOf(
+  { store, exchange }: HttpCall,
+  receipt: Receipt,
+): Promise<string[] | undefined> {
+  // This bounds the size of the events, before they are read.
+  const isShort = exchange.bodyBytes <= SMALL_CALL_BYTES && receipt.count <= MAX_LINES
+  if (!isShort) return undefined
+  try {
+    const events = await readAppended(contextOf(store, 'append').session, receipt, false)
+    return events.every((event) => event !== undefined)
+      ? events.map(lineWriterOf(exchange))
+      : undefined
+  } catch {
+    // The append has succeeded, so its caller must get the receipt. A read of its own reports this error.
+    return undefined
   }
 }
 

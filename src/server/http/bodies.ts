@@ -7,7 +7,12 @@ import { invalidArgument, limitExceeded } from '../../core/errors/errors.js'
 import { resultBudget, type TurnOwner } from '../../core/loop/turn-budget.js'
 import { type Fields, readFields } from '../../core/validate/options.js'
 import { hasId, uuidForId } from '../../transfer/content-id.js'
-import { type EventText, eventTextsOf, LocatedInputError } from '../../transfer/event-texts.js'
+import {
+  type EventText,
+  eventTextsIn,
+  eventTextsOf,
+  LocatedInputError,
+} from '../../transfer/event-texts.js'
 import { fieldsOfLine, refuseUnknownMembers } from '../../transfer/ndjson.js'
 import type { NewEvent } from '../../types/index.js'
 import { readText, slicesOf } from './body-text.js'
@@ -125,6 +130,7 @@ function withoutNulls(object: object, names: readonly string[] = Object.keys(obj
 }
 
 async function cut(bytes: Buffer, owner: TurnOwner): Promise<EventText[]> {
+  if (bytes.length <= SLICE_BYTES) return eventTextsIn(bytes)
   const all: EventText[] = []
   for await (const pieces of eventTextsOf(slicesOf(bytes, owner))) {
     for (const piece of pieces) all.push(piece)

@@ -173,5 +173,5 @@ export async function appendCommand(call: HttpCall): Promise<void> {
   if (isOverQuery) for (const one of [body.unless].flat()) markAsOfFold(one)
   const { events, ...options } = await admitAppend(call, { ...body, events: decision })
   const appender = guardedAppender(call) ?? contextOf(call.store, 'execute')
-  sendReceipt(call, await appendOnce(appender, key, events, options), '../')
+  await sendReceipt(call, await appendOnce(appender, key, events, options), '../')
 }

@@ -27,7 +27,7 @@ const PIECE_BYTES = 1 << 20
 /** The folders of the copies in progress. */
 const inUse = new Set<string>()
 
-const sendLine = (exchange: HttpExchange, line: CopyLine): Promise<void> =>
+const sendLine = (exchange: HttpExchange, line: CopyLine): Promise<void> | undefined =>
   exchange.write(`${stringifyJson(line)}\n`)
 
 export async function sendCopy({ store, exchange, stopping }: HttpCall): Promise<void> {

@@ -48,6 +48,8 @@ export class HttpExchange {
   status = ABANDONED
   /** Whether the client has disconnected, or the response was aborted. */
   isAbandoned = false
+  /** The length of the request's body, once it has been read. */
+  bodyBytes = 0
   /** Set on a cluster node, for authenticated callers. */
   session: SessionRequest | undefined
   // The HTTP/2 classes of Node.js have all the methods of these types that are used here.
@@ -58,6 +60,8 @@ export class HttpExchange {
   readonly #shared: HttpContext
   readonly #reservation: Reservation
   #abandoned: AbortController | undefined
+  /** End the waits for the request's body and for the client to read. They spare most requests a signal, which is slow to make. */
+  readonly #endWaits = new Set<() => void>()
   #share: Share | undefined
   #awaitsContinue: boolean
   #lastWait: NodeJS.Timeout | undefined
@@ -115,6 +119,7 @@ export class HttpExchange {
     clearTimeout(this.#lastWait)
     // Passing a reason avoids creating an AbortError for every request.
     this.#abandoned?.abort(null)
+    for (const end of this.#endWaits) end()
   }
 
   /** Aborts the response, so that the client can tell that it is incomplete. */
@@ -142,7 +147,7 @@ export class HttpExchange {
   /** Reads the whole body. It counts against the server's memory budget until `releaseBody()`. */
   async body(limit = this.#shared.limits.bodyBytes): Promise<Buffer> {
     const { limits, metrics } = this.#shared
-    const { signal } = this
+    const waits = this.#endWaits
     const request = this.#request
     const announced = Number(this.headers['content-length'] ?? 0)
     if (announced > limit) throw this.#tooLarge(announced, limit)
@@ -174,9 +179,9 @@ export class HttpExchange {
       const stop = (): void => {
         clearInterval(pace)
         request.off('data', take).off('end', end)
-        signal.removeEventListener('abort', fail)
+        waits.delete(fail)
       }
-      const fail = (reason: unknown): void => {
+      const fail = (reason?: unknown): void => {
         stop()
         this.releaseBody()
         reject(reason)
@@ -185,10 +190,11 @@ export class HttpExchange {
         // Over HTTP/2, an aborted body also emits 'end', and half of an NDJSON body would look complete.
         if (this.#stream?.closed || this.#stream?.aborted) return void this.abandon()
         stop()
+        this.bodyBytes = length
         resolve(Buffer.concat(chunks.splice(0)))
       }
       request.on('data', take).on('end', end)
-      signal.addEventListener('abort', fail)
+      waits.add(fail)
     })
   }
 
@@ -274,44 +280,52 @@ export class HttpExchange {
   }
 
   /**
-   * Writes part of the response. Resolves when the connection has accepted it or the response is abandoned, which happens if
-   * the client stalls. Until then a large part counts against the server's memory budget.
+   * Writes part of the response. Returns undefined if the connection has accepted it at once. A promise resolves when it has, or
+   * when the response is abandoned, which happens if the client stalls. Until then a large part counts against the server's
+   * memory budget.
    */
-  write(part: string | Buffer): Promise<void> {
+  write(part: string | Buffer): Promise<void> | undefined {
     const bytes = typeof part === 'string' ? Buffer.from(part) : part
     if (bytes.length <= SMALL_CALL_BYTES) return this.#write(bytes)
     const reservation = new Reservation(this.#shared.memory, this.#share)
     reservation.setTo(bytes.length)
-    return this.#write(bytes).finally(() => reservation.release())
+    return Promise.resolve(this.#write(bytes)).finally(() => reservation.release())
   }
 
-  async #write(bytes: Buffer): Promise<void> {
-    const { limits, metrics } = this.#shared
-    const { signal } = this
+  #write(bytes: Buffer): Promise<void> | undefined {
     for (let at = 0; at < bytes.length && !this.isAbandoned; at += SLICE_BYTES) {
-      if (this.#response.write(bytes.subarray(at, at + SLICE_BYTES))) continue
-      await new Promise<void>((resolve) => {
-        const stalled = setTimeout(() => {
-          metrics.refused('slow_reader')
-          this.cut()
-        }, limits.stallMs)
-        const goOn = (): void => {
-          clearTimeout(stalled)
-          this.#response.off('drain', goOn)
-          signal.removeEventListener('abort', goOn)
-          resolve()
-        }
-        this.#response.on('drain', goOn)
-        signal.addEventListener('abort', goOn)
-      })
+      const slice = bytes.length > SLICE_BYTES ? bytes.subarray(at, at + SLICE_BYTES) : bytes
+      if (!this.#response.write(slice))
+        return this.#drained().then(() => this.#write(bytes.subarray(at + SLICE_BYTES)))
     }
+    return undefined
+  }
+
+  #drained(): Promise<void> {
+    const { limits, metrics } = this.#shared
+    const waits = this.#endWaits
+    return new Promise((resolve) => {
+      const stalled = setTimeout(() => {
+        metrics.refused('slow_reader')
+        this.cut()
+      }, limits.stallMs)
+      const goOn = (): void => {
+        clearTimeout(stalled)
+        this.#response.off('drain', goOn)
+        waits.delete(goOn)
+        resolve()
+      }
+      this.#response.on('drain', goOn)
+      waits.add(goOn)
+    })
   }
 
   end(last: string | Buffer = ''): void {
     if (this.isAbandoned) return
     clearTimeout(this.#lastWait)
-    this.#lastWait = setTimeout(() => this.cut(), this.#shared.limits.stallMs)
     if (last.length === 0) this.#response.end()
     else this.#response.end(last)
+    if (this.isHttp2 || !this.#response.writableFinished)
+      this.#lastWait = setTimeout(() => this.cut(), this.#shared.limits.stallMs)
   }
 }

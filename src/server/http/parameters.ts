@@ -33,6 +33,13 @@ export function readParameters(
   return given
 }
 
+/** Whether the header `Prefer` has a preference. */
+export const prefers = ({ prefer }: IncomingHttpHeaders, name: string): boolean =>
+  prefer !== undefined &&
+  String(prefer)
+    .split(',')
+    .some((one) => one.trim().toLowerCase() === name)
+
 const PRECONDITIONS = ['If-Match', 'If-None-Match', 'If-Unmodified-Since']
 
 /** Refuses conditional headers that a route would ignore. Caches add `If-None-Match` to reads, where it only saves bytes. */

@@ -72,7 +72,8 @@ async function pumpUntilStall<T>(
         size += sizeOf(piece)
       }
       const written = exchange.write(bytesOf(pieces))
-      if (!(await isTaken(written)) || exchange.isAbandoned || source.isDone?.()) return undefined
+      if (written !== undefined && !(await isTaken(written))) return undefined
+      if (exchange.isAbandoned || source.isDone?.()) return undefined
       if (at < items.length && resultBudget.isSpent()) await resultBudget.nextTurn(exchange.turns)
     } while (at < items.length)
   }

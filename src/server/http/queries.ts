@@ -16,7 +16,7 @@ import { lineFormOf } from './event-lines.js'
 import type { HttpExchange } from './exchange.js'
 import { dateOf, matchOf, withHexClocks } from './filters.js'
 import { pump } from './pump.js'
-import { NDJSON, seenAt } from './reading.js'
+import { headOf, NDJSON, seenAt } from './reading.js'
 import type { HttpCall } from './route.js'
 
 const MEMBERS = [
@@ -74,7 +74,7 @@ export async function endOfRead(
         ? undefined
         : checkWindow.asOf(asOf, 'asOf')
   await exchange.session?.beforeRead(Math.max(typeof end === 'number' ? end : -1, seen))
-  const head = await (typeof end === 'object' ? store.positionAt(end) : store.head())
+  const head = await (typeof end === 'object' ? store.positionAt(end) : headOf(store))
   return typeof end === 'number' ? end : head
 }
 

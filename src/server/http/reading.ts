@@ -7,7 +7,7 @@ import { contentBytes } from '../../core/read/event.js'
 import { checkWindow } from '../../core/read/window.js'
 import { oneOf } from '../../core/validate/options.js'
 import { traceLineage } from '../../lineage/lineage.js'
-import { contextOf } from '../../store.js'
+import { contextOf, type Store } from '../../store.js'
 import { writeCloudEvent } from '../../transfer/cloud-events.js'
 import { bytesOf, framed, lineOf, type Piece } from '../../transfer/lines.js'
 import type { Checkpoint, Reading, ReadOptions, RecordedEvent } from '../../types/index.js'
@@ -17,7 +17,7 @@ import { JSON_TYPE } from './describing.js'
 import { etagOf, isNotModified } from './entity-tags.js'
 import type { HttpExchange } from './exchange.js'
 import { filterOf, timeOf } from './filters.js'
-import { countOf, flagOf, numberOrText } from './parameters.js'
+import { countOf, flagOf, numberOrText, prefers } from './parameters.js'
 import { type PumpSource, pump } from './pump.js'
 import type { HttpCall } from './route.js'
 
@@ -49,8 +49,7 @@ export function formatOf(parameters: URLSearchParams): string | undefined {
 }
 
 /** Whether the caller can tell an error on the last line from an item. Any other caller must see its response aborted. */
-const takesProblemLine = ({ headers }: HttpExchange): boolean =>
-  /(?:^|,)\s*problem-line\s*(?:,|$)/i.test(String(headers.prefer ?? ''))
+const takesProblemLine = ({ headers }: HttpExchange): boolean => prefers(headers, 'problem-line')
 
 /** Answers with all items of a source: one on each line, or in a JSON list. */
 async function sendItems<T>(
@@ -87,6 +86,12 @@ export function resumePointOf(
 export const seenAt = (point: ResumePoint | 'now' | undefined): number =>
   point === undefined || point === 'now' || point === '' ? -1 : positionOf(point)
 
+/** Like `store.head()`, but without a trip to the thread pool, which takes longer than a short read. */
+export function headOf(store: Store): number | Promise<number> {
+  const { native, catchesUpToRead } = contextOf(store, 'head').session
+  return !catchesUpToRead && native.catchUpNow() ? native.newest() : store.head()
+}
+
 interface Bounds {
   readonly head: number
   /** The position up to which the log is read. */
@@ -106,7 +111,7 @@ async function boundsOf(
   await exchange.session?.beforeRead(Math.max(end ?? -1, seen))
   const isPresent = !parameters.has('asOf') && !parameters.has('before')
   const tagged = entity !== undefined && isPresent ? await etagOf(store, entity) : undefined
-  const head = await (time === undefined ? store.head() : store.positionAt(time))
+  const head = await (time === undefined ? headOf(store) : store.positionAt(time))
   return { head, asOf: Math.min(end ?? head, before - 1), ...tagged }
 }
 

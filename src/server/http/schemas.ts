@@ -159,6 +159,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     duplicate: about(FLAG, 'Whether the events were stored before, and nothing was written.'),
     'deleted?': about(FLAG, 'Whether they were deleted since.'),
     versions: { type: 'object', additionalProperties: COUNT },
+    'lines?': about(listOf(TEXT), 'The line of each event, if a short append has Prefer: lines.'),
   }),
   Event: objectOf({
     position: COUNT,

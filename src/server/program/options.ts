@@ -56,7 +56,7 @@ LOOPBACK.addAddress('::1', 'ipv6')
 export function isLoopback(host: string): boolean {
   const family = isIP(host)
   if (family === 0) return host.toLowerCase() === 'localhost'
-  return LOOPBACK.check(host, family === 4 ? 'ipv4' : 'ipv6')
+  return family === 4 ? host.startsWith('127.') : LOOPBACK.check(host, 'ipv6')
 }
 
 export const hasOwnTokens = ({ tokens, jwt }: ServeSettings): boolean =>
