@@ -137,7 +137,9 @@ function sorted(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(sorted)
   if (!isRecord(value)) return value
   // An object without a prototype is much slower to serialise, so it serves only the name that needs it.
-  const members: Record<string, unknown> = Object.hasOwn(value, '__proto__') ? Object.create(null) : {}
+  const members: Record<string, unknown> = Object.hasOwn(value, '__proto__')
+    ? Object.create(null)
+    : {}
   for (const name of Object.keys(value).sort()) {
     members[name] = sorted((value as Readonly<Record<string, unknown>>)[name])
   }
