@@ -5,7 +5,7 @@ import { concurrent, scaled } from '../scale.js'
 import type { Setting } from '../setting.js'
 import { fill, type HasPayload, itemOf, type ShopEvent } from '../shop.js'
 import { SqliteShop } from '../stores/sqlite.js'
-import { random, rateOfCallers } from '../timing.js'
+import { random, rateOfCallers, times } from '../timing.js'
 
 let users = 0
 
@@ -155,6 +155,10 @@ function transferRow(history: number, perCaller: number, callers: number): Row {
     ],
     async (accounts) => {
       await fill(accounts, all * history, (n) => ({ entity: `account:${n % all}`, ...moved(1e6) }))
+      // SQLite has saved its snapshots while it was filled. The other sides save theirs at an account's first use.
+      const firstUse = (pair: number) =>
+        accounts.transfer(`account:${2 * pair}`, `account:${2 * pair + 1}`)
+      await Promise.all(times(Math.floor(all / 2), firstUse))
       return rateOfCallers(callers, (caller) => () => {
         const nameOf = (nth: number) => `account:${caller * own + (nth % own)}`
         const first = random(own)
