@@ -136,11 +136,11 @@ function sorted(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(sorted)
   if (!isRecord(value)) return value
-  // An object without a prototype is much slower to serialise, so it serves only the name that needs it.
-  const members: Record<string, unknown> = Object.hasOwn(value, '__proto__')
-    ? Object.create(null)
-    : {}
-  for (const name of Object.keys(value).sort()) {
+  const names = Object.keys(value).sort()
+  // An object without a prototype is much slower to serialise, so only names such as `__proto__` get one.
+  const isInherited = names.some((name) => name in Object.prototype)
+  const members: Record<string, unknown> = isInherited ? Object.create(null) : {}
+  for (const name of names) {
     members[name] = sorted((value as Readonly<Record<string, unknown>>)[name])
   }
   return members

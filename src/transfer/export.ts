@@ -84,11 +84,12 @@ export async function exportEvents(
         if (size >= CHUNK_BYTES) yield flush()
         if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
       }
+      // An event keeps its whole batch in memory, however few of them are wanted.
+      if (lines.length > 0) yield flush()
       progress.share = ((events.at(-1)?.position ?? 0) + 1) / (head + 1)
     }
     // Events may have expired during the export.
     await refuseIncomplete()
-    yield flush()
   }
 
   // Only the archive of a deletion passes `upTo`.
