@@ -1,10 +1,12 @@
 // Live subscriptions with the same filter share one read, and still behave as if each were alone.
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import type { RecordedEvent, Store, Subscription } from '../../index.js'
+import { resultBudget } from '../../src/core/loop/turn-budget.js'
 import { rowOfEvent } from '../../src/core/read/event.js'
+import { Follower } from '../../src/core/subscribe/follower.js'
 import { contextOf } from '../../src/store.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
-import { eventsOf, memoryStore, positions } from '../helpers/stores.js'
+import { eventsOf, memoryStore, positions, testOfWriter } from '../helpers/stores.js'
 
 const turn = () => new Promise(setImmediate)
 const upTo = (count: number, from = 0) => Array.from({ length: count }, (_, nth) => from + nth)
@@ -114,6 +116,32 @@ test('more subscribers than one turn serves each get every event', async () => {
   for (const _ of upTo(5)) await store.append(eventsOf('a', 1))
   for (const own of await Promise.all(reading)) expect(own).toEqual(upTo(5))
 })
+
+testOfWriter(
+  'a subscriber whose turn comes after a deletion does not get the deleted event',
+  async () => {
+    const store = await memoryStore()
+    const { first } = await waiting(
+      store,
+      upTo(40).map(() => A),
+    )
+    const nextTurn = Promise.withResolvers<void>()
+    const isSpent = vi.spyOn(resultBudget, 'isSpent')
+    const paused = vi.spyOn(resultBudget, 'nextTurn')
+    onTestFinished(() => void [isSpent, paused].map((spy) => spy.mockRestore()))
+    // The budget runs out as soon as the first subscriber has decoded its events.
+    const take = vi.spyOn(Follower.prototype, 'take')
+    onTestFinished(() => take.mockRestore())
+    isSpent.mockImplementation(() => take.mock.calls.length > 0 && paused.mock.calls.length === 0)
+    paused.mockReturnValueOnce(nextTurn.promise)
+    await store.append(eventsOf('a', 1))
+    await first[0]
+    await store.delete('a')
+    const { position } = await store.append(eventsOf('a', 1))
+    nextTurn.resolve()
+    expect(positions(await Promise.all(first.slice(-2)))).toEqual([position, position])
+  },
+)
 
 test('the others go on when the first is aborted and the second is closed', async () => {
   const store = await memoryStore()

@@ -119,17 +119,25 @@ export class SharedRead implements Waiter {
   }
 
   async #share(read: EngineRead | undefined): Promise<void> {
-    // After an error each follower reads by itself, and handles its own.
-    const current = await this.#read(read).catch(() => undefined)
-    let batch: PackedBatch | undefined
-    let count = 0
-    for (const sharer of this.#sharers) {
-      if (count++ % SHARERS_AT_ONCE === 0) batch = current?.()
-      if (batch === undefined) sharer.wake(this.#position, true)
-      else sharer.take(this.#position, batch)
+    // Those that get no batch read by themselves, so each handles its own error.
+    await this.#read(read)
+      .then((current) => this.#deliver(current))
+      .catch(() => {})
+    for (const sharer of this.#sharers) sharer.wake(this.#position, true)
+  }
+
+  async #deliver(current: () => PackedBatch | undefined): Promise<void> {
+    const sharers = this.#sharers
+    for (let batch = current(); batch !== undefined; batch = current()) {
+      let left = SHARERS_AT_ONCE
+      for (const sharer of sharers) {
+        sharer.take(this.#position, batch)
+        sharers.delete(sharer)
+        if (--left === 0) break
+      }
+      if (sharers.size === 0) return
       // Waiting lets these subscribers run, so that their work counts against the budget.
-      if (count % SHARERS_AT_ONCE === 0)
-        await (resultBudget.isSpent() ? resultBudget.nextTurn(this.#turns) : undefined)
+      await (resultBudget.isSpent() ? resultBudget.nextTurn(this.#turns) : undefined)
     }
   }
 
