@@ -40,7 +40,11 @@ export class Rivals {
 
   /** Drops a database, so that autovacuum does not disturb later rows. */
   async drop(name: string): Promise<void> {
-    await this.#postgres?.query(`DROP DATABASE ${name} WITH (FORCE)`)
+    const drop = async (how = '') =>
+      void (await this.#postgres?.query(`DROP DATABASE ${name} ${how}`))
+    // A pool's `end()` resolves before its connections have closed, and cutting one would end the side's process. Without
+    // FORCE, PostgreSQL waits five seconds for them.
+    await drop().catch(() => drop('WITH (FORCE)'))
   }
 
   async redisPort(): Promise<number> {
