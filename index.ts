@@ -157,6 +157,7 @@ export type {
   PullSettings,
   Query,
   QueryOptions,
+  RateLimit,
   ReadableEvent,
   Reading,
   ReadOptions,

@@ -36,7 +36,7 @@ const filesOf = (byPart: Record<string, string>): string[] =>
 /** The store's tests that run again over RPC. The others concern files, opening, or a single process. */
 const WRITING_TESTS = filesOf({
   consumers: `consumer-effects consumer-omissions consumer-options consumer-restarts consumer-signs consuming
-    dead-letters failing-events own-consumer pull-consumers timers workers`,
+    dead-letters failing-events own-consumer pausing pull-consumers timers workers`,
   core: 'as-of call-order checkpoints globs long-numbers meta missed shared-reads subscribing system-events up-to used-ids',
   deletion: `compacting compressing deleting erasing-states holds redacting-tags removal-warnings retention
     undoing`,

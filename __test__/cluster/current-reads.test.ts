@@ -113,6 +113,7 @@ const EXEMPT = {
   'they write, and so are checked against the journal': `append appendSync execute import delete redact undelete erase
     stopEncrypting acceptVault rewrap compact removeNode forgetSchemas forgetConversions sync upload meta.set snapshots.save
     snapshots.delete consumers.create consumers.receive consumers.settle consumers.retry consumers.skip consumers.reset
+    consumers.pause consumers.resume
     consumers.acknowledgeMissed consumers.delete retention.set retention.delete retention.release indexes.create indexes.delete`,
   'they describe this copy, and work without the journal':
     'id readOnly damage recovery connection stats problems verify backup',

@@ -36,10 +36,13 @@ class Run {
   readonly #asked: RecordedEvent[] = []
   readonly #handled = new Set<number>()
   /** Ends the waiting of handlers. */
-  #waiting: (() => void)[] = []
+  readonly #waiting: (() => void)[] = []
   /** What the consumer has done wrong. Errors in handlers would be its own affair. */
   readonly #faults: string[] = []
   #isCalm = false
+  #concurrency = 0
+  /** Includes the handlers that have outlasted `close()`. */
+  #running = 0
   #store!: Store
   #consumer!: Consumer
 
@@ -68,7 +71,7 @@ class Run {
   async #start(): Promise<void> {
     // The events that this consumer has handled, and its keys with a running handler.
     const own = { done: new Set<number>(), busy: new Set<string>() }
-    this.#waiting = []
+    this.#concurrency = 1 + this.#below(4)
     this.#consumer = await this.#store.consume(
       'c',
       { fact: 'asked' },
@@ -76,7 +79,7 @@ class Run {
       {
         from: 'start',
         order: this.#order,
-        concurrency: 1 + this.#below(4),
+        concurrency: this.#concurrency,
         attempts: 1 + this.#below(4),
         retryDelayMs: [50, 400],
       },
@@ -86,10 +89,11 @@ class Run {
   #handle(
     { done, busy }: { readonly done: Set<number>; readonly busy: Set<string> },
     event: RecordedEvent,
-    { append }: Parameters<Parameters<Store['consume']>[2]>[1],
+    { append, signal }: Parameters<Parameters<Store['consume']>[2]>[1],
   ): unknown {
     const key = this.#keyOf(event)
     if (done.has(event.position)) this.#faults.push(`${event.position} comes again`)
+    if (this.#running >= this.#concurrency) this.#faults.push(`${event.position} exceeds the limit`)
     if (busy.has(key)) this.#faults.push(`${event.position} runs beside another of its key`)
     for (const { position } of this.#asked.filter((other) => this.#keyOf(other) === key)) {
       if (position < event.position && !this.#handled.has(position)) {
@@ -100,10 +104,12 @@ class Run {
     if (!this.#isCalm && this.#below(8) === 0)
       throw this.#below(2) ? new RetryLater(this.#below(2000)) : new PermanentError('no')
     busy.add(key)
+    this.#running++
     const kind = this.#isCalm ? 0 : this.#below(5)
     const act = async (): Promise<void> => {
       try {
         if (kind === 1) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+        signal.throwIfAborted()
         if (kind === 2) throw new Error('fails')
         await append({ entity: `effect:${this.#below(9)}`, fact: 'done', payload: event.position })
         if (kind === 3) throw new Error('fails after its append')
@@ -111,6 +117,7 @@ class Run {
         done.add(event.position)
       } finally {
         busy.delete(key)
+        this.#running--
       }
     }
     return act()

@@ -9,6 +9,7 @@ import { consumers } from './workloads/consumers.js'
 import { contention } from './workloads/contention.js'
 import { declarations } from './workloads/declarations.js'
 import { encryption } from './workloads/encryption.js'
+import { limits } from './workloads/limits.js'
 import { operator } from './workloads/operator.js'
 import { problems } from './workloads/problems.js'
 import { reads } from './workloads/reads.js'
@@ -36,6 +37,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   reads,
   transfers,
   subscribers,
+  limits,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -172,6 +172,8 @@ async function useFolds(client: Store): Promise<number> {
   await writer.call(NOTE_PLAINTEXT_GONE, { of: [fact], hasExpired: false })
   await writer.call(AWAIT_COPY, { copy: 'bucket', time: 0 })
   await client.consumers.acknowledgeMissed('pulled', 0)
+  await client.consumers.pause('pulled')
+  await client.consumers.resume('pulled')
   for (const codes of [['readable'], []])
     await writer.call(NOTE_ERASURE_OUTCOME, { marks: [0], codes })
   for (const revision of [1, undefined])

@@ -35,7 +35,7 @@ const TABLE: Record<Permission, string> = {
     holdConsumer saveConsumer saveConsumers noteHandover createConsumer receiveEvents settleEvents
     noteNeed noteCheckedSchemas recordConversions notePartialEntities bindVault declarePersonal encryptDropped addEncryptedRanges purgeValues notePlaintextGone noteErasureOutcome awaitCopy`,
   admin: `inclusion forward forwardPull removeNode noteBackup noteDefaultVault delete undelete compact setRule deleteRule retryParked skipParked resetConsumer deleteConsumer
-    setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage acknowledgeMissed offerRevealing`,
+    setSchemaFacts forgetConversions releaseHold declareIndex awaitIndex deleteIndex acceptVault stopEncrypting checkDamage acknowledgeMissed pauseConsumer offerRevealing`,
 }
 const ROWS = PERMISSIONS.flatMap((needed) =>
   TABLE[needed].split(/\s+/).map((name) => ({ name, needed })),

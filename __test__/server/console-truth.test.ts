@@ -28,6 +28,28 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
   useBrowser()
 
   describe('an action', () => {
+    test('pauses a consumer after a confirmation, and resumes it', async () => {
+      const { store, page, open, signIn } = await visit()
+      const handled = await park(store, 'mail', new Set(), '')
+      await signIn()
+      await open('consumers')
+      await button(page, 'Pause mail').click()
+      await button(page, 'Cancel').click()
+      expect(await store.consumers.get('mail')).toMatchObject({ paused: false })
+      await button(page, 'Pause mail').click()
+      await button(page, 'Pause the consumer').click()
+      await sees(page, "The consumer 'mail' is paused.")
+      await expect.poll(() => page.locator('td.state').textContent(), POLLING).toBe('Paused')
+      await store.append(eventsOf('a', 1))
+      await link(page, 'Overview').click()
+      await sees(page, 'press Resume under Consumers')
+      expect(handled).toEqual([])
+      await link(page, 'Show the consumers').click()
+      await button(page, 'Resume mail').click()
+      await expect.poll(() => page.locator('td.state').textContent(), POLLING).toBe('Running')
+      await expect.poll(() => handled, POLLING).toEqual(['a'])
+    })
+
     test('is refused if its event is no longer the parked one', async () => {
       const { store, page, open, signIn } = await visit()
       await store.append([...eventsOf('fine', 8), ...eventsOf('a', 2)])

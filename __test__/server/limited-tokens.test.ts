@@ -120,7 +120,7 @@ const RPC_DENIED =
   createConsumer receiveEvents settleEvents forwardPull getConsumers stateGetMany flushConsumer revealErrors readClock
   forward removeNode noteBackup noteDefaultVault delete undelete compact setRule deleteRule ruleDryRun retryParked skipParked resetConsumer deleteConsumer
   readTableChanges notePartialEntities readSetAside journalUntil copiesUntil notePlaintextGone noteErasureOutcome purgeValues
-  acknowledgeMissed offerRevealing callRoll awaitCopy
+  acknowledgeMissed pauseConsumer offerRevealing callRoll awaitCopy
   setSchemaFacts noteCheckedSchemas recordConversions forgetConversions
   releaseHold declarePersonal stopEncrypting readEncryptedRanges addEncryptedRanges readUnpurged
   declareIndex awaitIndex listIndexes deleteIndex envelopeBound bindVault acceptVault upload`.split(
@@ -188,7 +188,7 @@ const HTTP: Record<number, string> = {
   204: 'DELETE /session',
   403: `GET /indexes, PUT /indexes/{name}, DELETE /indexes/{name}, GET /stats, GET /metrics, GET /signed-head, GET /proofs/event,
     GET /proofs/consistency, GET /erasures, GET /vault, GET /consumers, GET /consumers/{name}/parked, POST /consumers/{name}/retry,
-    POST /consumers/{name}/acknowledge-missed,
+    POST /consumers/{name}/acknowledge-missed, POST /consumers/{name}/pause, POST /consumers/{name}/resume,
     POST /consumers/{name}/skip, GET /copy, PUT /consumers/{name}, GET /consumers/{name}, DELETE /consumers/{name},
     POST /consumers/{name}/receive, POST /consumers/{name}/settle, POST /consumers/{name}/append, DELETE /events/{position},
     GET /deletions, POST /deletions, POST /redactions, DELETE /deletions/{id}, POST /compactions, POST /queries/plan`,

@@ -132,6 +132,7 @@ test('its status is among the consumers, whose checkpoint it ignores', async () 
     filters: [{ entity: ['a'] }],
   })
   await rejectedArgument(() => store.consumers.reset(name, { from: 'start' }), 'name')
+  await rejectedArgument(() => store.consumers.pause(name), 'name')
   expect(await store.consumers.delete(name)).toBe(true)
   await (await counting(store, database, { match: { entity: 'a' } })).upTo()
   expect(countsIn(database)).toEqual({ a: 4 })

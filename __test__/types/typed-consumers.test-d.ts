@@ -41,3 +41,15 @@ export async function untyped(): Promise<void> {
     append({ entity: event.entity, fact: 'anything', payload: 3 }),
   )
 }
+
+export async function limits(store: Store): Promise<void> {
+  const rateLimit = { max: 100, windowMs: 60_000 }
+  await store.consume('c', {}, () => {}, { globalConcurrency: 4, rateLimit })
+  await store.consumers.create('c', {}, { globalConcurrency: 4, rateLimit })
+  // @ts-expect-error A number does not say in what time.
+  await store.consumers.create('c', {}, { rateLimit: 100 })
+  // @ts-expect-error The window is missing.
+  await store.consumers.create('c', {}, { rateLimit: { max: 100 } })
+  // @ts-expect-error A pull consumer has no process whose handlers it could count.
+  await store.consumers.create('c', {}, { concurrency: 4 })
+}

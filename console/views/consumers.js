@@ -11,11 +11,12 @@ import { session } from '../session.js'
 import { SteadyButtons } from '../steady.js'
 import { missedText } from './missed.js'
 import { parkedCard, readParked } from './parked.js'
+import { pauseButton } from './pausing.js'
 import { isOfConsumer, watchProblems } from './problems.js'
 
 /** @import { ConsumerInfo, WorkerInfo } from '../../src/types/consumers.js' */
 /** @import { Problem } from '../../src/types/problems.js' */
-/** @typedef {Omit<ConsumerInfo, 'nextDueAt'> & { nextDueAt?: string }} Consumer */
+/** @typedef {Omit<ConsumerInfo, 'nextDueAt' | 'pausedAt'> & { nextDueAt?: string, pausedAt?: string }} Consumer */
 /** @typedef {Consumer & { next: ReturnType<typeof nextOf>, problems: string[], isExpanded: boolean }} Row */
 
 /** What a row shows until it is expanded. */
@@ -113,12 +114,15 @@ async function read(signal) {
 }
 
 /**
- * Returns what is wrong with a consumer, apart from what its row shows anyway: that it is not running, or has parked events.
+ * Returns what is wrong with a consumer, apart from what its row shows anyway: that it is not running, is paused, or has parked events.
  * @param {Consumer} consumer
  * @param {Problem[]} all
  */
 function problemsOf({ name, problem, running }, all) {
-  const own = all.filter((one) => running && one.name === name && isOfConsumer(one))
+  const own = all.filter(
+    (one) =>
+      running && one.name === name && isOfConsumer(one) && one.code !== 'CONSUMER_PAUSED_MANUALLY',
+  )
   return own.length === 0 && problem !== undefined ? [problem] : own.map(({ message }) => message)
 }
 
@@ -194,7 +198,7 @@ function nextOf({ nextDueAt, lag }) {
  * @param {import('./parked.js').Controls['act']} act
  */
 function detailsOf(consumer, colspan, toggle, act) {
-  const { name, filters, due, problems, workers, isExpanded } = consumer
+  const { name, filters, due, pausedAt, problems, workers, isExpanded } = consumer
   const filter = filterLines(filters).map(visible)
   const whole = filter.join('\n')
   const start = filter.slice(0, SHOWN_FILTER_LINES).join('\n')
@@ -211,6 +215,10 @@ function detailsOf(consumer, colspan, toggle, act) {
   }
   const details = terms([
     problems.length > 0 && ['Problem', visible(problems.join('\n'))],
+    pausedAt !== undefined && [
+      'Paused',
+      ['since ', h('time', { datetime: pausedAt }, moment(pausedAt))],
+    ],
     consumer.missed > 0 && ['Missed', missedText(consumer, act)],
     ['Filter', isExpanded || short === whole ? whole : `${short} …`],
     due !== undefined && ['Due', visible(dueText(due))],
@@ -218,7 +226,11 @@ function detailsOf(consumer, colspan, toggle, act) {
     workers.length > 0 && ['Workers', workersOf(workers, isExpanded)],
   ])
   const button = hasMore && h('button', more, isExpanded ? 'Show less' : 'Show all')
-  return h('tr', { class: 'details' }, h('td', { colspan }, details, button))
+  return h(
+    'tr',
+    { class: 'details' },
+    h('td', { colspan }, details, button, pauseButton(consumer, act)),
+  )
 }
 
 /** @param {Row} consumer */
@@ -264,7 +276,8 @@ function workersOf(workers, isExpanded) {
 }
 
 /** @param {Row} consumer */
-function stateOf({ running, paused, problems }) {
+function stateOf({ running, paused, pausedAt, problems }) {
+  if (pausedAt !== undefined) return badge('Paused', 'warning')
   // A server that only reads the files cannot see what runs in the writer.
   if (session.readOnly && !running) return badge('Unknown', 'plain')
   if (paused) return badge('Failing', 'bad')

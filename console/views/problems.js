@@ -26,6 +26,8 @@ function adviceOn({ code, message, name = '' }) {
     return `The consumer '${name}' has parked events. Read their errors under Consumers, fix the cause, and press Retry or Skip.`
   if (code === 'EVENTS_MISSED')
     return `The consumer '${name}' has missed events, which have expired, were lost to damage or cannot be decrypted. Make up for their work if necessary, and press Acknowledge under Consumers.`
+  if (code === 'CONSUMER_PAUSED_MANUALLY')
+    return `The consumer '${name}' is paused, and starts no events. To continue, press Resume under Consumers.`
   if (code === 'CONSUMER_STOPPED')
     return `The consumer '${name}' is not running, and events are waiting for it. Fix the error under Consumers, if it has one, and start its program. If it is no longer needed, remove it with the option --delete of the command 'tetralog consumers'.`
   return message

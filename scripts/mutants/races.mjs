@@ -54,6 +54,38 @@ export const races = [
     ],
   },
   {
+    name: 'slow-handler-leaves-its-concurrency',
+    workload: 'limits',
+    mode: 'embedded',
+    edits: [
+      ['consumers/handler/handler-runner.ts', 'running < this.#job.options.maxHandlers', 'true'],
+    ],
+  },
+  {
+    name: 'rate-limit-saves-no-reservation',
+    workload: 'limits',
+    mode: 'embedded',
+    edits: [['consumers/run/rate-limiter.ts', 'open === 0 ?', 'true ?']],
+  },
+  {
+    name: 'global-concurrency-forgets-strays',
+    workload: 'limits',
+    mode: 'connected',
+    edits: [['consumers/pull/leases.ts', '(this.#strays?.size ?? 0)', '0']],
+  },
+  {
+    name: 'new-run-ignores-the-pause',
+    workload: 'limits',
+    mode: 'embedded',
+    edits: [['consumers/run/start-gate.ts', 'this.isPaused = isPaused', 'this.isPaused = false']],
+  },
+  {
+    name: 'run-finishes-beyond-its-result',
+    workload: 'limits',
+    mode: 'connected',
+    edits: [['consumers/pull/leases.ts', 'if (next > position) break', '']],
+  },
+  {
     name: 'outage-of-the-store-uses-up-attempts',
     workload: 'consumers',
     mode: 'embedded',

@@ -70,7 +70,7 @@ function workerTexts({ workers, pull }: ConsumerInfo, isLive: boolean): string[]
 
 /** Returns labelled lines. Long ones are wrapped, because a truncated filter would mislead. */
 export function detailsOf(consumer: ConsumerInfo, isLive: boolean, width: number): string[] {
-  const { name, filters, due, running, problem, missed, lossMark } = consumer
+  const { name, filters, due, running, pausedAt, problem, missed, lossMark } = consumer
   const loss = lossMark === undefined ? 'acknowledged' : `loss mark ${lossMark}`
   const details: [label: string, texts: string[]][] = [
     ['consumer', [name]],
@@ -78,6 +78,7 @@ export function detailsOf(consumer: ConsumerInfo, isLive: boolean, width: number
     ['due', due ? [dueText(due)] : []],
     ['timers', due ? [timersText(consumer)] : []],
     ['running', isLive ? [running ? 'yes' : 'no'] : []],
+    ['paused', pausedAt ? [`since ${pausedAt.toISOString()} (${timeUntil(pausedAt)})`] : []],
     ['missed', missed > 0 ? [`${missed}, ${loss}`] : []],
     ['problem', problem ? [problem] : []],
     ['workers', workerTexts(consumer, isLive)],

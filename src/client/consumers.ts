@@ -23,7 +23,10 @@ import type { HttpTransport, TransportRequest } from './transport.js'
 
 /** The methods of `store.consumers` that a client has. */
 export interface PullConsumers<Events extends EventType>
-  extends Pick<Consumers<Events>, 'create' | 'receive' | 'settle' | 'get' | 'acknowledgeMissed'> {
+  extends Pick<
+    Consumers<Events>,
+    'create' | 'receive' | 'settle' | 'get' | 'pause' | 'resume' | 'acknowledgeMissed'
+  > {
   /** Lists a consumer's dead letters, ordered by key. */
   parked(name: string, options?: ParkedOptions): Pick<Reading<Parked>, 'toArray'>
   /**
@@ -42,10 +45,7 @@ export interface PullConsumers<Events extends EventType>
 
 function pathOf(name: string, action = ''): string {
   if (/^\.{0,2}$/.test(wellFormed(name, 'name')))
-    throw invalidArgument(
-      'name',
-      "must not be empty, '.' or '..', because it becomes part of a URL",
-    )
+    throw invalidArgument('name', "must not be empty, '.' or '..' in a URL")
   return `/consumers/${encodeURIComponent(name)}${action}`
 }
 
@@ -62,17 +62,14 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
     const { running } = JSON.parse(await send(pathOf(name, action), parkedEvent(event), request))
     return { running }
   }
+  const change = async (name: string, action: string, body = {}) =>
+    void (await send(pathOf(name, action), body, { isWrite: true, member: 'name' }))
   return {
     retry: unpark('/retry'),
     skip: unpark('/skip'),
-
-    async acknowledgeMissed(name, lossMark) {
-      await send(
-        pathOf(name, '/acknowledge-missed'),
-        { lossMark },
-        { isWrite: true, member: 'name' },
-      )
-    },
+    pause: (name) => change(name, '/pause'),
+    resume: (name) => change(name, '/resume'),
+    acknowledgeMissed: (name, lossMark) => change(name, '/acknowledge-missed', { lossMark }),
 
     parked(name, options) {
       const query = Object.entries(parkedOptions(options)).map(
@@ -121,8 +118,7 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
           for (const [nth, id] of ids.entries()) refuseReceived(id, `settlement.${list}[${nth}]`)
       const request = { isWrite: true, member: 'ignored' } as const
       const body = new RawJson(jsonOf(settlement, 'settlement'))
-      const { ignored } = JSON.parse(await send(pathOf(name, '/settle'), body, request))
-      return { ignored }
+      return JSON.parse(await send(pathOf(name, '/settle'), body, request))
     },
 
     async get(name) {
@@ -131,11 +127,12 @@ export function consumersOf(transport: HttpTransport): PullConsumers<AnyEvents> 
       })
       if (text === undefined) return undefined
       const info = JSON.parse(text) as ConsumerInfo
-      const { error, nextDueAt, filters } = info
+      const { error, nextDueAt, pausedAt, filters } = info
       return {
         ...info,
         error,
         nextDueAt: nextDueAt && new Date(nextDueAt),
+        ...(pausedAt && { pausedAt: new Date(pausedAt) }),
         filters: filtersFrom(filters),
       }
     },

@@ -44,6 +44,7 @@ export type {
   PullOptions,
   Query,
   QueryOptions,
+  RateLimit,
   Reading,
   ReadOptions,
   Receipt,

@@ -9,6 +9,7 @@ import type { Replica } from './replica.js'
 /** What every node finds in its own copy of the store, and what has ended by the time that a report can be written. */
 const NOT_REPORTED: readonly ProblemCode[] = [
   'BASE_MISSING',
+  'CONSUMER_PAUSED_MANUALLY',
   'CONSUMER_STOPPED',
   'DEAD_LETTERS',
   'EVENTS_MISSED',

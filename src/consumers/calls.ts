@@ -145,6 +145,18 @@ export const SKIP_PARKED: CallDeclaration<ParkedKey, UnparkedKeys> = {
   runsBeside: true,
 }
 
+export interface PauseRequest {
+  readonly name: string
+  readonly isPaused: boolean
+}
+
+export const PAUSE_CONSUMER: CallDeclaration<PauseRequest, void> = {
+  ...CHANGE,
+  name: 'pauseConsumer',
+  action: 'Pausing or resuming a consumer',
+  runsBeside: true,
+}
+
 export interface SeenLoss {
   readonly name: string
   readonly lossMark: number

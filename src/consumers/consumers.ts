@@ -19,6 +19,7 @@ import {
   FLUSH_CONSUMER,
   GET_CONSUMER,
   GET_CONSUMERS,
+  PAUSE_CONSUMER,
   RESET_CONSUMER,
   RETRY_PARKED,
   REVEAL_ERRORS,
@@ -65,7 +66,13 @@ export function consumersOf(context: StoreContext): Consumers {
     const { running } = await order.runBeside(parked.name, () => writer().call(call, parked))
     return { running }
   }
+  const setPaused = async (given: string, isPaused: boolean): Promise<void> => {
+    const name = consumerName(given)
+    await order.runBeside(name, () => writer().call(PAUSE_CONSUMER, { name, isPaused }))
+  }
   return {
+    pause: (name) => setPaused(name, true),
+    resume: (name) => setPaused(name, false),
     create: async (name, match, options) => createConsumer(context, name, match, options),
     receive: async (name, options) => receiveEvents(context, name, options),
     settle: async (name: string, settlement: unknown) =>

@@ -17,7 +17,7 @@ import { settingsOf } from './pull/options.js'
 import { pullConsumers } from './pull/pull-consumers.js'
 import { MAX_NAMES, revealErrors } from './revealing.js'
 import { shownError } from './state/erasure.js'
-import { type ConsumerRecord, decodeConsumer, readKeys } from './state/records.js'
+import { type ConsumerRecord, decodeConsumer, readKeys, readPausedAt } from './state/records.js'
 import { ConsumerState } from './state/state.js'
 import { waitProblem } from './store-waits.js'
 
@@ -96,6 +96,7 @@ async function infoOf(
     ? !pullConsumers(context).isIdle(name)
     : await consumerOwners(context).runsElsewhere(name)
   const { errorSummary, wait } = progress
+  const pausedAt = await readPausedAt(context.state, name)
   const saved = await errorOf(context, name, record, progress)
   const [error] = isImpersonal(saved)
     ? await revealErrors(context, { name, errors: [saved] })
@@ -121,7 +122,8 @@ async function infoOf(
     ...(errorSummary && { errorSummary }),
     ...(problem && { problem }),
     running,
-    paused,
+    paused: paused || pausedAt !== undefined,
+    ...(pausedAt !== undefined && { pausedAt: new Date(pausedAt) }),
     workers: (running && progress.workers) || [],
     filters: writtenFilters(filters),
     ...(due && { due: shownDue(due) }),

@@ -12,7 +12,10 @@ export interface Job {
   readonly context: StoreContext
   readonly name: string
   readonly filters: readonly CheckedFilter[]
-  readonly options: Pick<CheckedConsumerOptions, 'order' | 'due' | 'concurrency' | 'lineage'> &
+  readonly options: Pick<
+    CheckedConsumerOptions,
+    'order' | 'due' | 'concurrency' | 'maxHandlers' | 'rateLimit' | 'lineage'
+  > &
     Pick<PullRecord, 'retryDelayMs'>
   readonly pull?: PullRecord
   /** Where the consumer starts, if it is new. Without it, a new consumer is refused. */

@@ -2,7 +2,7 @@
 // the writer changes the consumer's saved state itself.
 
 import { appendAsWriter } from '../core/append/own-append.js'
-import type { Call, Effect } from '../core/calls/writer.js'
+import type { Call, Effect, NewValue } from '../core/calls/writer.js'
 import { positionOf } from '../core/codec/checkpoint.js'
 import type { WriterContext } from '../core/context.js'
 import { describe } from '../core/errors/describe.js'
@@ -27,6 +27,7 @@ import { consumerOwners } from './ownership/owners.js'
 import type { NamedNote, OwnerCall } from './ownership/protocol.js'
 import { type ParkedSelection, parkedKeys, retryParked, skipParked } from './parked.js'
 import { pullConsumers } from './pull/pull-consumers.js'
+import { leasingAfterReset } from './pull/strays.js'
 import { checkpointOf, checkStart, resetsOf } from './run/start.js'
 import type { KeyRecord } from './state/key.js'
 import { removeOrphans } from './state/orphans.js'
@@ -36,7 +37,9 @@ import {
   knownRecord,
   nullIfLost,
   pageName,
+  pauseName,
   readKeys,
+  readPausedAt,
   readRecord,
   unknownConsumer,
 } from './state/records.js'
@@ -201,10 +204,21 @@ export function reset(
     if (old && !discards) await refuseDiscarding(context.state, name, old, positionOf(after))
     // The id makes a repeated call append no second event.
     if (isAgain) await appendAsWriter(context, { entity: resetsOf(name), fact: AGAIN, id: since })
-    const { order = 'entity', filters = [], due, pull } = old ?? {}
+    const { order = 'entity', filters = [], due, pull, starts } = old ?? {}
     const owner = consumerOwners(context).revoked(name, old?.owner)
+    const leasing = old ? leasingAfterReset(old, context.time.now()) : undefined
     // The new `since` invalidates all records of waiting keys at once.
-    const record = encodeConsumer({ after, order, filters, due, since, pull, owner })
+    const record = encodeConsumer({
+      after,
+      order,
+      filters,
+      due,
+      since,
+      pull,
+      starts,
+      leasing,
+      owner,
+    })
     const note = await noteOfStart(context, filters, after)
     await effect
       .commit(
@@ -224,7 +238,11 @@ export function reset(
 export function remove(context: WriterContext, name: string, effect: Effect): Promise<boolean> {
   return pullConsumers(context).whileStopped(name, async (tokens) => {
     if ((await readRecord(context.state, name).catch(nullIfLost)) === undefined) return false
-    await effect.commit([{ kind: 'consumer', name, value: undefined, dependsOn: -1 }], true, tokens)
+    const removed = { value: undefined, dependsOn: -1 }
+    const values: NewValue[] = [{ kind: 'consumer', name, ...removed }]
+    if ((await readPausedAt(context.state, name)) !== undefined)
+      values.push({ kind: 'waiting', name: pauseName(name), ...removed })
+    await effect.commit(values, true, tokens)
     await removeLeftovers(context, name, undefined)
     return true
   })

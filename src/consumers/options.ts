@@ -1,7 +1,7 @@
 // Validates the arguments of `consume()` and of the consumer's methods, and fills in the defaults.
 
 import { deliveryDurability } from '../bucket/store/durability.js'
-import { describe } from '../core/errors/describe.js'
+import { describe, isRecord } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import { bindAsyncContext } from '../core/loop/context.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
@@ -17,7 +17,7 @@ import {
   readFields,
 } from '../core/validate/options.js'
 import { wellFormed } from '../core/validate/text.js'
-import type { ConsumerOptions, DeliveryDurability, Failure } from '../types/index.js'
+import type { ConsumerOptions, DeliveryDurability, Failure, RateLimit } from '../types/index.js'
 import { type CheckedDue, checkDue } from './due.js'
 
 const KEYS = [
@@ -25,6 +25,8 @@ const KEYS = [
   'order',
   'due',
   'concurrency',
+  'globalConcurrency',
+  'rateLimit',
   'distribute',
   'leaseMs',
   'attempts',
@@ -41,6 +43,7 @@ const KEYS = [
 export const CLOSING_MS = 5000
 const DAY_MS = 24 * 3_600_000
 const YEAR_MS = 366 * DAY_MS
+const MAX_LIMIT = 1_000_000_000
 /** The name becomes part of an entity name (see `resetsOf()`), which may have at most 1024 bytes. */
 const NAME_MAX_BYTES = 1000
 
@@ -54,9 +57,16 @@ export interface EventSelection {
   readonly due?: CheckedDue | undefined
 }
 
-export interface CheckedConsumerOptions extends Pick<EventSelection, 'order' | 'due'> {
+/** The limits that apply to all workers of a consumer together. */
+export type SharedLimits = Pick<ConsumerOptions, 'globalConcurrency' | 'rateLimit'>
+
+export interface CheckedConsumerOptions
+  extends Pick<EventSelection, 'order' | 'due'>,
+    SharedLimits {
   readonly start: FollowStart | 'now' | undefined
   readonly concurrency: number
+  /** The most handlers that may run in this process, however old they are. It is Infinity unless the program has set a limit. */
+  readonly maxHandlers: number
   readonly distribute: boolean
   readonly leaseMs: number
   readonly attempts: number
@@ -88,7 +98,12 @@ export function handlerOf<H>(value: unknown): H {
 
 export function consumerOptions(options: unknown): CheckedConsumerOptions {
   const given = options === undefined ? {} : readFields(options, 'options', KEYS)
-  const { concurrency, attempts, onExhausted } = given
+  const { attempts, onExhausted } = given
+  const limits = sharedLimitsOf(given)
+  const concurrency =
+    given.concurrency === undefined
+      ? undefined
+      : integer(given.concurrency, 'options.concurrency', 1, 1024)
   const distribute = boolean(given.distribute ?? false, 'options.distribute')
   if (!distribute && given.leaseMs !== undefined)
     throw invalidArgument('options.leaseMs', 'needs distribute: true')
@@ -103,8 +118,9 @@ export function consumerOptions(options: unknown): CheckedConsumerOptions {
     ...orderingOf(given),
     distribute,
     leaseMs: leaseMsOf(given.leaseMs ?? 5000),
-    concurrency:
-      concurrency === undefined ? 1 : integer(concurrency, 'options.concurrency', 1, 1024),
+    ...limits,
+    concurrency: concurrency ?? 1,
+    maxHandlers: Math.min(concurrency ?? Infinity, limits.globalConcurrency ?? Infinity),
     attempts: attemptsOf(attempts),
     retryDelayMs: delaysOf(given.retryDelayMs),
     onExhausted:
@@ -133,6 +149,35 @@ export function orderingOf(given: Fields<'order' | 'due'>): Pick<EventSelection,
     'options.order',
     `cannot be '${order}' with due, because a late timer would hold up an early one: leave order out`,
   )
+}
+
+/** Leaves out the limits that are not set, because stored options are compared as text. */
+export function sharedLimitsOf({
+  globalConcurrency: most,
+  rateLimit,
+}: Fields<keyof SharedLimits>): SharedLimits {
+  return {
+    ...(most !== undefined && {
+      globalConcurrency: integer(most, 'options.globalConcurrency', 1, MAX_LIMIT),
+    }),
+    ...(rateLimit !== undefined && { rateLimit: rateLimitOf(rateLimit) }),
+  }
+}
+
+function rateLimitOf(value: unknown): RateLimit {
+  const argument = 'options.rateLimit'
+  const { max, windowMs } = isRecord(value) ? readFields(value, argument, ['max', 'windowMs']) : {}
+  if (max === undefined || windowMs === undefined) {
+    const given = isRecord(value) ? '' : `, not ${describe(value)}`
+    throw invalidArgument(
+      argument,
+      `must have both max and windowMs, like { max: 100, windowMs: 60_000 }${given}`,
+    )
+  }
+  return {
+    max: integer(max, `${argument}.max`, 1, MAX_LIMIT),
+    windowMs: integer(windowMs, `${argument}.windowMs`, 1, YEAR_MS),
+  }
 }
 
 export const attemptsOf = (value: unknown = 10): number =>

@@ -12,8 +12,10 @@ import { consumerInfos } from './info.js'
 import * as managing from './managing.js'
 import { acknowledgeMissed } from './missed.js'
 import { consumerOwners } from './ownership/owners.js'
+import { setPaused } from './pausing.js'
 import { CREATE_CONSUMER, RECEIVE, SETTLE } from './pull/calls.js'
 import { pullConsumers } from './pull/pull-consumers.js'
+import { withEvents } from './pull/sent-events.js'
 import { revealErrors, takeOffer } from './revealing.js'
 
 export const CONSUMERS: Part = {
@@ -35,6 +37,7 @@ export const CONSUMERS: Part = {
     handle(calls.GET_CONSUMERS, consumerInfos),
     handleOnce(calls.RETRY_PARKED, managing.retry),
     handleOnce(calls.SKIP_PARKED, managing.skip),
+    handleOnce(calls.PAUSE_CONSUMER, setPaused),
     handleOnce(calls.RESET_CONSUMER, managing.reset),
     handleOnce(calls.DELETE_CONSUMER, managing.remove),
 
@@ -42,9 +45,10 @@ export const CONSUMERS: Part = {
       await clusterNode(context)?.catchUpIfPossible()
       await pullConsumers(context).create(definition)
     }),
-    handle(RECEIVE, (context, request, call) =>
-      pullConsumers(context).receive(request, call.signal),
-    ),
+    handle(RECEIVE, async (context, request, call) => {
+      const received = await pullConsumers(context).receive(request, call.signal)
+      return received && request.wantsEvents ? withEvents(context, received) : received
+    }),
     handle(SETTLE, (context, request, call) => pullConsumers(context).settle(request, call.signal)),
   ],
   // The grace period of earlier owners counts from the opening.

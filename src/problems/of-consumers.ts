@@ -101,7 +101,7 @@ const problemOf = ({ name, error }: ConsumerInfo, code: ProblemCode, text: strin
 })
 
 function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerRecord): Problem[] {
-  const { name, problem, paused, parked, unfinished, error } = info
+  const { name, problem, paused, pausedAt, parked, unfinished, error } = info
   const found: Problem[] = []
   const add = (code: ProblemCode, text: string) => found.push(problemOf(info, code, text))
   const remedy =
@@ -109,17 +109,23 @@ function ofConsumer(info: ConsumerInfo, isStopped: boolean, { order }: ConsumerR
       ? 'It failed on an event, which it will try again. Fix the cause first, and then start it'
       : 'Start it'
   if (problem !== undefined) found.push({ code: 'CONSUMER_FAILING', name, message: problem })
-  else if (isStopped)
+  if (pausedAt !== undefined) {
+    const message = `The consumer '${name}' has been paused since ${pausedAt.toISOString()}, and starts no events. To continue, call consumers.resume() or pass --resume.`
+    found.push({ code: 'CONSUMER_PAUSED_MANUALLY', name, message })
+  }
+  // Each of these would only repeat what is listed above.
+  const isExplained = found.length > 0
+  if (isStopped && !isExplained)
     add(
       'CONSUMER_STOPPED',
       `No process runs the consumer '${name}', and it has not reached the end of the log. ${remedy}, or remove it with consumers.delete().`,
     )
-  else if (paused)
+  else if (paused && !isExplained)
     add(
       'CONSUMER_PAUSED',
       `No event of the consumer '${name}' succeeds. Fix its handler, or what the handler calls. It then resumes by itself.`,
     )
-  else if (order === 'log' && unfinished > 0 && parked === 0 && error !== undefined)
+  else if (order === 'log' && unfinished > 0 && parked === 0 && error !== undefined && !isExplained)
     add(
       'CONSUMER_FAILING',
       `The consumer '${name}' is retrying an event, which holds up all later ones. Fix the cause.`,

@@ -89,6 +89,28 @@ export interface Due {
   readonly afterMs?: number | undefined
 }
 
+/**
+ * A limit on how many attempts a consumer starts in any period of a certain length. `docs/reference/consumers.md` has
+ * the detailed rules.
+ *
+ * @example
+ * ```ts
+ * await store.append({ entity: 'order:1', fact: 'placed' })
+ *
+ * const rateLimit = { max: 100, windowMs: 60_000 } // 100 a minute
+ * await using mails = await store.consume('mails', { fact: 'placed' }, (event) => {
+ *   console.log('mail', event.entity) // mail order:1
+ * }, { from: 'start', rateLimit })
+ * await mails.upTo()
+ * ```
+ */
+export interface RateLimit {
+  /** The number of attempts, including retries. They may all start at once. */
+  readonly max: number
+  /** The length of the sliding window, in milliseconds, up to a year. */
+  readonly windowMs: number
+}
+
 /** The options of {@link Store.consume}. */
 export interface ConsumerOptions {
   /**
@@ -122,10 +144,23 @@ export interface ConsumerOptions {
    */
   readonly leaseMs?: number | undefined
   /**
-   * The number of keys to handle at once, from 1 to 1024. With `distribute`, it applies to each worker. Without it, a
-   * handler that has run for a second no longer counts, and up to 64 such handlers can run besides. Default: 1.
+   * The most handlers that run at once in this process, from 1 to 1024. A handler counts until its promise settles,
+   * even if its signal was aborted. With `distribute`, each worker has this limit.
+   *
+   * Default: 1, except that without `distribute`, up to 64 handlers that have run for over a second do not count. Set
+   * it to 1 if handlers must never overlap.
    */
   readonly concurrency?: number | undefined
+  /**
+   * The most handlers that run at once in all workers together. It does not raise the `concurrency` of each. Default:
+   * no limit.
+   */
+  readonly globalConcurrency?: number | undefined
+  /**
+   * Limits how often the handler is called, in all workers together and across restarts. An event that waits for it
+   * uses no attempt. Default: no limit.
+   */
+  readonly rateLimit?: RateLimit | undefined
   /** The maximum number of attempts for each event. Retries during an outage do not count. Default: 10. */
   readonly attempts?: number | undefined
   /**
@@ -156,7 +191,7 @@ export interface ConsumerOptions {
   readonly onParked?: ((failure: Failure) => void) | undefined
   /**
    * Called when the consumer detects an outage, because several keys fail and nothing succeeds. Until the next success,
-   * retries are throttled and do not use up attempts.
+   * retries are throttled and do not use up attempts. It is not called for `consumers.pause()`.
    */
   readonly onPaused?: ((failure: Failure) => void) | undefined
 }
@@ -165,6 +200,10 @@ export interface ConsumerOptions {
 export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'due'> {
   /** The maximum number of attempts for each event. After the last one, the event is dead-lettered. Default: 10. */
   readonly attempts?: number | undefined
+  /** The most events that are leased at once, to all workers together. Default: no limit. */
+  readonly globalConcurrency?: number | undefined
+  /** Limits how often events are leased, to all workers together and across restarts. Default: no limit. */
+  readonly rateLimit?: RateLimit | undefined
   /**
    * The visibility timeout: how long a worker has to settle or renew a received event, in milliseconds, up to a day. An
    * expired lease counts as a failed attempt. Default: 30,000.
@@ -183,7 +222,10 @@ export interface PullOptions extends Pick<ConsumerOptions, 'from' | 'order' | 'd
 
 /** The stored options of a pull consumer. */
 export interface PullSettings
-  extends Pick<PullOptions, 'retryDelayMs' | 'durability' | 'metadata'> {
+  extends Pick<
+    PullOptions,
+    'globalConcurrency' | 'rateLimit' | 'retryDelayMs' | 'durability' | 'metadata'
+  > {
   /** The key within which events are delivered one at a time. */
   readonly order: NonNullable<ConsumerOptions['order']>
   /** The maximum number of attempts for each event. */
@@ -284,7 +326,7 @@ export interface Consumer extends AsyncDisposable {
   readonly live: boolean
   /**
    * Waits until every event up to a position has been handled or dead-lettered. It waits for retries, but not for
-   * timers that are not due yet. It also works on a standby, and rejects if the consumer stops first.
+   * timers that are not due yet. It also waits for a rate limit, and for the end of a pause. It works on a standby, and rejects if the consumer stops first.
    *
    * Do not await it in the consumer's own handler, because that deadlocks.
    *
@@ -369,8 +411,13 @@ export interface ConsumerInfo {
   readonly problem?: string
   /** Whether any process is running the consumer. */
   readonly running: boolean
-  /** Whether it has detected an outage. Retries are then throttled, and do not use up attempts. */
+  /**
+   * Whether it was paused with {@link Consumers.pause}, or has detected an outage. Only the former sets `pausedAt`.
+   * During an outage, retries are throttled, and do not use up attempts.
+   */
   readonly paused: boolean
+  /** When {@link Consumers.pause} was called. Present only until the consumer is resumed. */
+  readonly pausedAt?: Date
   /** The connected workers of a consumer with `distribute`. */
   readonly workers: readonly WorkerInfo[]
   /** The filters that select its events. */
@@ -505,6 +552,16 @@ export interface Consumers<Events extends EventType = AnyEvents> {
   skip(name: string, event: Pick<Parked, 'key' | 'position'>): Promise<Unparked>
   /** Gives up on whichever event of a key is parked now, and continues with the key's later events. */
   skip(name: string, key: string): Promise<void>
+  /**
+   * Stops a consumer from starting any event, retry or timer, in all processes, until `resume()`. Running handlers
+   * continue, and the call does not wait for them. The pause survives restarts and resets, and `problems()` lists it.
+   * Pausing a paused consumer changes nothing.
+   *
+   * @throws {TetralogError} `ERR_INVALID_ARGUMENT` for a SQL projection, which cannot be paused.
+   */
+  pause(name: string): Promise<void>
+  /** Ends the pause that `pause()` began. It changes nothing if there is none. */
+  resume(name: string): Promise<void>
   /**
    * Records that you know of the events that a consumer has missed, which ends its problem `EVENTS_MISSED`. The problem
    * stays, or returns, if the consumer misses more after it has shown that mark.

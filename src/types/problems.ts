@@ -20,6 +20,7 @@
  * - `CONSUMER_FAILING`: a consumer cannot run or save its progress, its events wait for the store, a handler has been
  *   running for over a minute, or a failing event holds up all its others.
  * - `CONSUMER_PAUSED`: none of a consumer's events succeed.
+ * - `CONSUMER_PAUSED_MANUALLY`: a consumer was paused with `consumers.pause()`, and has not been resumed.
  * - `DEAD_LETTERS`: a consumer has given up on some events.
  * - `EVENTS_MISSED`: events expired, were lost or could not be decrypted before a consumer handled them, and that has
  *   not been acknowledged.
@@ -60,6 +61,7 @@ export type ProblemCode =
   | 'CONSUMER_STOPPED'
   | 'CONSUMER_FAILING'
   | 'CONSUMER_PAUSED'
+  | 'CONSUMER_PAUSED_MANUALLY'
   | 'DEAD_LETTERS'
   | 'EVENTS_MISSED'
   | 'PROJECTION_STOPPED'

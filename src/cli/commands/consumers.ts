@@ -18,6 +18,8 @@ import { type Cell, Table, writeList } from '../table.js'
 import type { Terminal } from '../terminal.js'
 
 const CHANGES = {
+  pause: { type: 'boolean', help: 'start no more events, in any process, until --resume' },
+  resume: { type: 'boolean', help: 'end a pause' },
   retry: {
     type: 'string',
     value: 'KEY',
@@ -56,12 +58,13 @@ export const consumers = command({
   examples: [
     'tetralog consumers data',
     'tetralog consumers data mails',
+    'tetralog consumers data mails --pause',
     'tetralog consumers data mails --retry order:1',
     'tetralog consumers data mails --skip order:1 --position 8',
   ],
   notes: `Without NAME it lists all consumers with their lag. If a consumer has timers, the columns 'timers'
 and 'next' show how many are scheduled and when the first is due, such as 'in 14d', or '5m ago' if
-it is overdue. The columns 'missed' and 'workers' appear if a consumer has any.
+it is overdue. The columns 'missed', 'workers' and 'paused' appear if a consumer needs them.
 
 With NAME it shows that consumer's filter, timers and workers, and its dead letters (parked events).
 A key that is not the entity, such as a timer's position, has the entity after it in brackets.
@@ -71,6 +74,9 @@ time.
 Only the process that writes the store knows which consumers are running, and on which workers. To
 see that, pass the URL of its server as DIR. With a directory or a read-only server, both are left
 out, and the figures are those that each consumer last saved.
+
+--pause lets running handlers finish, and lasts until --resume, also across restarts. With other
+changes, --pause comes first and --resume last.
 
 --retry and --skip reach a running consumer, and exit with code 2 if KEY is not parked. Add
 --position to be sure of the event, because the key's next one may have been parked since you looked.
@@ -85,13 +91,14 @@ unfinished events is refused without --discard.
 The JSON output has one line per item:
 
 - Without NAME, per consumer: 'name', 'position', 'lag', 'unfinished', 'parked', 'error', 'filters'
-  and 'scheduled'. It also has 'missed', 'lossMark', 'due', 'nextDueAt' and 'problem' if
-  they are set, and 'running' and 'workers' if they are known.
+  and 'scheduled'. It also has 'missed', 'lossMark', 'due', 'nextDueAt', 'pausedAt' and
+  'problem' if they are set, and 'running' and 'workers' if they are known.
 - With NAME, per dead letter: 'key', 'position', 'entity', 'waiting', 'attempts', 'parkedAt' and 'error'.`,
   manual: ['docs/concepts/consumers.md'],
   async run(call) {
     const { args, values, terminal } = call
     const [, name] = args
+    if (values.pause && values.resume) throw new UsageError('pass either --pause or --resume')
     if (values.discard && values.reset === undefined)
       throw new UsageError('--discard needs --reset')
     if (values.position !== undefined) {
@@ -140,6 +147,7 @@ async function change(
   const { retry, skip, position, reset, discard, 'acknowledge-missed': mark } = values
   const notParked = (key: string) =>
     new UsageError(`'${key}' is not parked in the consumer '${name}'`)
+  if (values.pause) await consumers.pause(name)
   if (position !== undefined) {
     const event = { key: (retry ?? skip) as string, position: Number(position) }
     const { running } = await consumers[retry === undefined ? 'skip' : 'retry'](name, event).catch(
@@ -158,6 +166,7 @@ async function change(
   }
   if (mark !== undefined) await consumers.acknowledgeMissed(name, Number(mark))
   if (reset !== undefined) await consumers.reset(name, { from: startOf(reset), discard })
+  if (values.resume) await consumers.resume(name)
   if (values.delete && !(await consumers.delete(name))) {
     throw new Error(`there is no consumer '${name}'`)
   }
@@ -193,6 +202,7 @@ const TIMERS: readonly Column[] = [
 ]
 const MISSED: Column = ['missed', ({ missed }) => missed]
 const WORKERS: Column = ['workers', ({ workers }) => workerCount(workers)]
+const PAUSED: Column = ['paused', ({ pausedAt }) => (pausedAt ? timeUntil(pausedAt) : '')]
 const ERROR: Column = ['error', ({ problem, error }) => problem ?? error ?? '']
 
 async function list(store: Store, terminal: Terminal): Promise<void> {
@@ -208,6 +218,7 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
     ...(all.some(({ missed }) => missed > 0) ? [MISSED] : []),
     ...(all.some(({ due }) => due) ? TIMERS : []),
     ...(all.some(({ workers }) => workers.length > 0) ? [WORKERS] : []),
+    ...(all.some(({ pausedAt }) => pausedAt) ? [PAUSED] : []),
     ERROR,
   ]
   const table = new Table(
@@ -220,11 +231,11 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
 
 function fieldsOf(consumer: ConsumerInfo, isLive: boolean): object {
   const { name, position, lag, unfinished, parked, error = '', missed, lossMark } = consumer
-  const { filters, due, scheduled, nextDueAt, running, workers, problem } = consumer
+  const { filters, due, scheduled, nextDueAt, pausedAt, running, workers, problem } = consumer
   return {
     ...{ name, position, lag, unfinished, parked, error },
     ...(missed > 0 && { missed, lossMark }),
-    ...{ filters: hexFilters(filters), due, scheduled, nextDueAt },
+    ...{ filters: hexFilters(filters), due, scheduled, nextDueAt, pausedAt },
     ...(isLive && { running, workers, problem }),
   }
 }

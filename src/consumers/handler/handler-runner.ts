@@ -56,7 +56,8 @@ export class HandlerRunner implements DeliveryStrategy {
     this.#slowEvents =
       info.isNode || (access.mode !== 'embedded' && path === undefined) ? [] : undefined
     if (crashes.isSearching) consumer.alarms.after(crashes.searchMs, () => this.#endSearch())
-    this.handlers = new RunningHandlers(job.name, job.context.session.health.conditions)
+    this.handlers = new RunningHandlers(job.context, job.name)
+    this.handlers.abandoned.onEnd = consumer.onChange
     this.#failures = new FailureReports(job)
   }
 
@@ -66,6 +67,10 @@ export class HandlerRunner implements DeliveryStrategy {
 
   read(positions: readonly number[]): Promise<(RecordedEvent | undefined)[]> {
     return readEvents(this.#job.context.session, positions)
+  }
+
+  get problem(): string | undefined {
+    return this.handlers.abandoned.problem(this.#job.options.maxHandlers)
   }
 
   runState(isClosed: boolean): RunState {
@@ -78,7 +83,7 @@ export class HandlerRunner implements DeliveryStrategy {
 
   /** Delivers the events that are due. When this turn of the event loop has used its time, it continues in the next. */
   run(): void {
-    const { retries, onChange, state } = this.#consumer
+    const { gate, onChange, state } = this.#consumer
     const crashes = this.#crashes
     while (!this.#isStopped && !this.#waitsForTurn) {
       if (crashes.isSearching && crashes.isQuiet()) this.#endSearch()
@@ -92,7 +97,8 @@ export class HandlerRunner implements DeliveryStrategy {
         state.context.time.during(resultBudget.nextTurn().then(resume))
         return
       }
-      const key = retries.take()
+      const running = state.schedule.running + this.handlers.abandoned.size
+      const key = running < this.#job.options.maxHandlers ? gate.take() : undefined
       if (key === undefined) return
       this.#handle(key)
     }
@@ -100,6 +106,7 @@ export class HandlerRunner implements DeliveryStrategy {
 
   stop(limitMs: number, reason: unknown): Promise<void> {
     this.#isStopped = true
+    this.handlers.abandoned.onEnd = undefined
     return this.handlers.drain(limitMs, reason)
   }
 
@@ -175,6 +182,15 @@ export class HandlerRunner implements DeliveryStrategy {
   }
 
   #deliver(key: Key, event: RecordedEvent, attempt: number): void {
+    const { gate, state } = this.#consumer
+    // The consumer may have been paused while the event was read, or its position saved.
+    if (gate.isPaused) {
+      this.#crashes.end(event.position, false)
+      key.startedAt = undefined
+      state.schedule.release(key)
+      return
+    }
+    gate.rate?.started(key)
     const delivery = new EventDelivery(this.#origin, event, attempt, key.record?.failedUpTo)
     const tracked = trackAttempt(this.#job.context, event)
     let result: unknown

@@ -124,7 +124,7 @@ export class OwnedConsumer implements Consumer {
     const runnerOf = (consumer: LogConsumer) => new HandlerRunner(consumer, job, prepared)
     return () => {
       this.#hasRun = true
-      return new LogConsumer(prepared.state, job.options, runnerOf)
+      return new LogConsumer(prepared, job.options, runnerOf)
     }
   }
 
@@ -208,7 +208,8 @@ export class OwnedConsumer implements Consumer {
       const { name, position, live } = this
       const filters = formatFilters(this.#job.filters)
       const { unfinished = 0, parked = 0 } = this.#running?.state.waiting ?? {}
-      const paused = this.#running?.retries.isPaused ?? false
+      const { retries, gate } = this.#running ?? {}
+      const paused = retries?.isPaused === true || gate?.isPaused === true
       const closed = this.#ownership.isClosing
       const active = closed || this.active ? undefined : false
       return { name, filters, active, position, live, unfinished, parked, paused, closed }

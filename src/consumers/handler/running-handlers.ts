@@ -1,17 +1,21 @@
 // Tracks the asynchronous handlers that are still running, so that closing can wait for them or abort them, and so that
 // one which hangs is listed as a problem.
 
+import type { StoreContext } from '../../core/context.js'
 import { type Conditions, thisProcess } from '../../core/health/conditions.js'
 import { FOREVER_MS } from '../../core/loop/alive.js'
 import { clearTimeout, setTimeout } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
 import { TIMEOUTS } from '../../core/loop/timeouts.js'
+import { AbandonedHandlers } from './abandoned-handlers.js'
 import type { EventDelivery } from './delivery.js'
 
 /** A handler's age is counted in ticks, which is cheaper than reading the clock for each event. */
 const TICKS_UNTIL_HUNG = 12
 
 export class RunningHandlers {
+  /** The handlers that this run, or an earlier one, has stopped waiting for. */
+  readonly abandoned: AbandonedHandlers
   readonly #consumer: string
   readonly #conditions: Conditions
   /** The handlers, oldest first, each with the tick at which it began. */
@@ -23,9 +27,10 @@ export class RunningHandlers {
   /** The handler that is listed as hanging. */
   #hung: EventDelivery | undefined
 
-  constructor(consumer: string, conditions: Conditions) {
+  constructor(context: StoreContext, consumer: string) {
+    this.abandoned = AbandonedHandlers.of(context, consumer)
     this.#consumer = consumer
-    this.#conditions = conditions
+    this.#conditions = context.session.health.conditions
   }
 
   add(delivery: EventDelivery): void {
@@ -51,13 +56,14 @@ export class RunningHandlers {
       this.#conditions.raise(this, {
         code: 'CONSUMER_FAILING',
         name: this.#consumer,
-        message: `The handler of the consumer '${this.#consumer}' has been running for over ${TIMEOUTS.hungHandler / 1000} seconds for the event at position ${this.#hung.position}, in the ${thisProcess()}, and holds up the later events of its key. If it hangs, restart the consumer, and set timeouts on the calls that it makes.`,
+        message: `The handler of the consumer '${this.#consumer}' has been running for over ${TIMEOUTS.hungHandler / 1000} seconds for the event at position ${this.#hung.position}, in the ${thisProcess()}, and holds up the later events of its key. If it hangs, restart the process, and set timeouts on the calls that it makes.`,
       })
   }
 
   /** Call this when a handler ends. Returns false if `drain()` had already stopped waiting for it. */
   end(delivery: EventDelivery): boolean {
     const wasRunning = this.#running.delete(delivery)
+    if (!wasRunning) this.abandoned.end(delivery)
     if (delivery === this.#hung) this.#checkOldest()
     if (this.#running.size === 0) this.#onIdle?.()
     return wasRunning
@@ -81,6 +87,7 @@ export class RunningHandlers {
     this.#checkOldest()
     this.#onIdle?.()
     clearTimeout(this.#watchdog)
+    for (const delivery of left) this.abandoned.add(delivery)
     for (const delivery of left) delivery.abort(reason)
   }
 }

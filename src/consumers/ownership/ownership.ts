@@ -181,6 +181,11 @@ export class Ownership<R extends Run> {
           this.#transitions.run(() => {}),
           undefined,
         )
+      // The run that is about to begin may have read the earlier value.
+      if (request.to === 'readPause' && this.#state === 'starting') {
+        const reading = this.#transitions.run(() => {}).then(() => this.run?.answer(request))
+        return within(TIMEOUTS.ownerReply, reading, undefined)
+      }
       const reply = await this.run?.answer(request)
       const problem =
         request.to === 'progress' && (this.run ? this.run.problem() : this.#task.status)
@@ -195,7 +200,8 @@ export class Ownership<R extends Run> {
   }
 
   async #start(): Promise<void> {
-    // An owner that has reconnected in time keeps its run.
+    // An owner that has reconnected in time keeps its run. It may have missed a pause, or the end of one.
+    if (this.isRunning) void this.run?.answer({ to: 'readPause', given: undefined })
     if (this.isRunning || this.isClosing) return
     this.#enter('starting')
     let startRun: () => R

@@ -16,6 +16,8 @@ export interface RunningConsumerCalls {
   skip(key: string, only?: ParkedSelection): Promise<boolean>
   /** Saves a key again after its events were deleted or redacted. See `passDeleted()` in `parked.ts`. */
   passDeleted(key?: string): Promise<void>
+  /** Reads whether the consumer is paused. If so, no handler starts once this has resolved. */
+  readPause(): Promise<void>
   /** Decrypts the impersonal ones among saved messages. */
   reveal(errors: readonly string[]): Promise<readonly string[]>
   upTo(position: number): Promise<void>

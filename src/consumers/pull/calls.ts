@@ -1,4 +1,4 @@
-// Declares the writer calls for pull consumers. They carry only positions, and each caller reads the events itself, so
+// Declares the writer calls for pull consumers. Leases name positions, and each caller decodes the events itself, so
 // that upcasting, decryption and deletions apply as in any other read.
 
 import type { CallDeclaration } from '../../core/calls/writer.js'
@@ -43,6 +43,13 @@ export interface WorkerIdentity {
   readonly pid: number
 }
 
+/** How many events a worker wants besides those that it can start at once. */
+export interface Lookahead {
+  readonly events: number
+  /** How many of them may follow the first event of one key. */
+  readonly ofKey: number
+}
+
 export interface ReceiveRequest {
   readonly name: string
   readonly limit: number
@@ -50,15 +57,22 @@ export interface ReceiveRequest {
   readonly worker?: WorkerIdentity | undefined
   /** Identifies a caller of `receive()`, so that its failures can be compared with those of other callers. */
   readonly caller?: string | undefined
+  readonly ahead?: Lookahead | undefined
+  /** Set by a connected caller, for which reading the events would take another round trip. */
+  readonly wantsEvents?: boolean | undefined
 }
 
-/** A lease on one event. If `mustReport` is set, the worker must renew the lease before it starts the handler. */
+/**
+ * A lease on one event, or on a *run*: that event and the `later` ones of its key. If `mustReport` is set, the worker must
+ * renew the lease before it starts the handler.
+ */
 export type Grant = readonly [
   position: number,
   attempt: number,
   leaseId: number,
   mustReport?: boolean,
   failedUpTo?: number,
+  later?: readonly number[],
 ]
 
 /** The consumer's `position` and `live`, as its workers show them. */
@@ -75,6 +89,10 @@ export interface ReceiveReply extends PullStatus {
   readonly durability?: DeliveryDurability | undefined
   /** In a cluster, the id of the lease under which the granting node runs the consumer. */
   readonly nodeLease?: string | undefined
+  /** Whether the consumer has a limit for all workers together, so that they must say which handlers are running. */
+  readonly isLimited: boolean
+  /** A batch with some or all of the events, for `wantsEvents`. */
+  readonly events?: Uint8Array | undefined
 }
 
 /** Waits for events and leases them. Returns undefined if no run of the consumer could be reached during the wait. */
@@ -92,7 +110,7 @@ export const RECEIVE: CallDeclaration<ReceiveRequest, ReceiveReply | undefined> 
 export const ACTIONS = ['done', 'retry', 'fail', 'park', 'release', 'defer', 'renew'] as const
 export type SettleAction = (typeof ACTIONS)[number]
 
-/** One action on one leased event. */
+/** One action on one leased event. In a run, `done` includes the earlier events, and any other action but `renew` ends the lease. */
 export interface SettlementEntry extends Deferral {
   readonly position: number
   readonly action: SettleAction
@@ -102,6 +120,10 @@ export interface SettlementEntry extends Deferral {
   readonly anyLease?: boolean
   /** Set in a renewal if the handler has not started yet. */
   readonly isWaiting?: boolean
+  /** Set in a renewal while the handler runs. */
+  readonly isRunning?: boolean
+  /** Set in a renewal if the worker will start no later event of the run. */
+  readonly isLast?: boolean
   readonly error?: string
   /** See `KeyRecord`. */
   readonly errorSummary?: string | undefined

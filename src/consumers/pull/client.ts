@@ -36,6 +36,7 @@ import {
 import { settleAfterWrites, whileRenewing } from './held-leases.js'
 import { checkReceive, entriesOf, leaseText, pullOptions } from './options.js'
 import { receptionsOf } from './receptions.js'
+import { eventsOf } from './sent-events.js'
 
 /** How long closing the store waits for one of these calls. Without a limit, it could wait for a whole failover. */
 const CLOSING_MS = 2000
@@ -85,9 +86,8 @@ export function receiveEvents(
   name: unknown,
   options: unknown = {},
 ): Promise<Lease[]> {
-  return withLeases(context, name, options, (checked, received, signal) =>
-    leasesOf(context, checked, received, signal),
-  )
+  const use = leasesOf.bind(undefined, context)
+  return withLeases(context, name, options, use, context.access.mode === 'connected')
 }
 
 /**
@@ -103,10 +103,11 @@ export async function withLeases<T>(
     received: ReceiveReply,
     signal: AbortSignal | undefined,
   ) => Promise<T[] | undefined>,
+  wantsEvents = false,
 ): Promise<T[]> {
   const given = readFields(options, 'options', ['limit', 'waitMs', 'worker', 'signal'])
   const { limit, waitMs, worker: caller = receptionsOf(context).worker } = given
-  const receive = checkReceive({ name, limit, waitMs, caller })
+  const receive = checkReceive({ name, limit, waitMs, caller, wantsEvents })
   const signal = optionalSignal(given.signal)
   const alive = new KeepAlive()
   alive.set(receive.waitMs > 0)
@@ -149,7 +150,12 @@ async function leasesOf(
   signal?: AbortSignal,
 ): Promise<Lease[] | undefined> {
   const { name } = request
-  const events = await readLeased(context, name, received, signal)
+  const read = await readLeased(context, name, received, signal)
+  const events = new Map<Grant, RecordedEvent>()
+  for (const grant of received.grants) {
+    const event = read.get(grant[0])
+    if (event !== undefined) events.set(grant, event)
+  }
   if ((await deferIncomplete(context, name, events)) && events.size === 0) return undefined
   noteReceived(context, request, events.keys(), true)
   return [...events].map(([[position, attempt, id], event]) => ({
@@ -184,36 +190,31 @@ async function deferIncomplete(
 }
 
 /**
- * Reads the events of new leases. It releases the leases of events that have since been deleted, and all leases on an
- * error.
+ * Reads the events of new leases, and returns them by position. It releases the leases whose first event has since been
+ * deleted, and all leases on an error.
  */
 export async function readLeased(
   context: StoreContext,
   name: string,
-  { grants, durability: wanted }: ReceiveReply,
+  received: ReceiveReply,
   signal?: AbortSignal,
-): Promise<Map<Grant, RecordedEvent>> {
+): Promise<Map<number, RecordedEvent>> {
   const { access, session, writer } = context
-  let unread = grants
+  let unread = received.grants
   try {
     // In a shared directory, this process's view of the log may be behind the writer's.
     if (access.mode === 'shared' || access.mode === 'attached') await readHead(session)
-    const events = await readEvents(
-      session,
-      grants.map(([position]) => position),
-    )
+    const events = await eventsOf(session, received)
     // The writer has waited for the events, but it knows nothing of a client's vault.
     if (
       access.mode !== 'embedded' &&
-      bucketDurability(context).appliesToDelivery(wanted) &&
-      events.some((event) => event?.subject !== undefined)
+      bucketDurability(context).appliesToDelivery(received.durability) &&
+      events.values().some(({ subject }) => subject !== undefined)
     )
       await unlessAborted(bucketDurability(context).confirmKeys(), signal)
     signal?.throwIfAborted()
-    unread = grants.filter((_, index) => events[index] === undefined)
-    return new Map(
-      grants.flatMap((grant, index) => (events[index] ? [[grant, events[index]] as const] : [])),
-    )
+    unread = unread.filter(([position]) => !events.has(position))
+    return events
   } finally {
     // If the release fails, the leases expire instead.
     if (unread.length > 0)

@@ -10,7 +10,6 @@ import type { EventDelivery } from '../handler/delivery.js'
 import { stepsStarted } from '../step-keys.js'
 import {
   type EntryResult,
-  type Grant,
   type PullStatus,
   type ReceiveReply,
   SETTLE,
@@ -22,19 +21,33 @@ import {
 const RENEWALS_PER_LEASE = 4
 const RETRY_MS = 200
 
-interface HeldLease {
-  readonly position: number
+export interface OwnLease {
+  readonly id: number
+  /** In a run, the event that is being handled or comes next. */
+  position: number
   /** Whether its handler has started, or is about to. */
   isStarted: boolean
-  delivery?: EventDelivery
+  /** Set while its handler runs. */
+  delivery: EventDelivery | undefined
+  /** Whether it may start further events of its run. */
+  mayContinue: boolean
+  /** Set if it has expired, or probably has. */
+  isLost: boolean
   /** The last time at which the lease was known to be valid. */
   confirmedAt: number
+  /** Its success that has not been sent yet. The next one replaces it, because `done` includes the earlier events of a run. */
+  unsent: Report | undefined
 }
 
 interface Report {
-  readonly entry: SettlementEntry
+  readonly lease: OwnLease
+  entry: SettlementEntry
+  endsLease: boolean
   readonly onResult: ((result: EntryResult) => void) | undefined
 }
+
+/** A result, without the lease that it belongs to. */
+export type Outcome = Omit<SettlementEntry, 'position' | 'leaseId'>
 
 /**
  * Sends a settlement once this store's pending writes have settled. A handler may not have awaited its writes, and its
@@ -66,10 +79,10 @@ export async function whileRenewing<T>(
 
 export class HeldLeases {
   readonly #context: StoreContext
-  readonly #holder: Pick<SettleRequest, 'name' | 'worker'>
+  #holder: Pick<SettleRequest, 'name' | 'worker'>
   readonly #onStatus: (status: PullStatus) => void
   /** The leases by id, until their results have been reported. */
-  readonly #held = new Map<number, HeldLease>()
+  readonly #held = new Map<number, OwnLease>()
   readonly #reports: Report[] = []
   /** Taken from the latest reply, because another process may change the consumer's option. */
   #leaseMs = 0
@@ -100,44 +113,71 @@ export class HeldLeases {
     return this.#held.size
   }
 
-  add({ grants, leaseMs }: ReceiveReply): void {
+  /** Starts to renew the leases, and returns one for each grant. */
+  add({ grants, leaseMs }: ReceiveReply): OwnLease[] {
     const confirmedAt = this.#context.time.now()
     this.#leaseMs = leaseMs
-    for (const [position, , id] of grants)
-      this.#held.set(id, { position, isStarted: false, confirmedAt })
+    const leases = grants.map((grant): OwnLease => {
+      const lease = {
+        id: grant[2],
+        position: grant[0],
+        isStarted: false,
+        delivery: undefined,
+        mayContinue: true,
+        isLost: false,
+        confirmedAt,
+        unsent: undefined,
+      }
+      this.#held.set(lease.id, lease)
+      return lease
+    })
     this.#renewLater()
+    return leases
+  }
+
+  /** Stops renewing a lease that has no result to report. */
+  drop({ id }: OwnLease): void {
+    this.#held.delete(id)
+  }
+
+  /** Queues the result of a lease's current event for the next batch, and ends the lease. `onResult` gets the writer's verdict. */
+  report(lease: OwnLease, outcome: Outcome, onResult?: Report['onResult']): void {
+    const entry = { position: lease.position, leaseId: lease.id, ...outcome }
+    this.#queue({ lease, entry, endsLease: true, onResult })
+  }
+
+  /** Queues a success. The lease moves on to the event at `next`, or ends if there is none. */
+  reportDone(lease: OwnLease, next: number | undefined): void {
+    const entry = { position: lease.position, leaseId: lease.id, action: 'done' } as const
+    const endsLease = next === undefined
+    lease.position = next ?? lease.position
+    lease.isStarted &&= endsLease
+    if (lease.unsent === undefined) {
+      lease.unsent = { lease, entry, endsLease, onResult: undefined }
+      this.#queue(lease.unsent)
+    } else {
+      lease.unsent.entry = entry
+      lease.unsent.endsLease = endsLease
+    }
+  }
+
+  #queue(report: Report): void {
+    if (this.#reports.push(report) > 1) return
+    this.#lastBatch = this.#lastBatch.then(() => this.#send())
+    this.#context.time.during(this.#lastBatch)
   }
 
   /**
-   * Returns the grants whose handlers may start. A reply that took long may hold leases that have already expired, and
-   * another worker may have handled later events of their keys. Such leases are renewed first, and so are those with
-   * `mustReport`.
+   * Detaches the leases from a worker that is leaving. Returns the entries that give up those whose handlers are still
+   * running, and say so. The renewals go on saying it, until each has a result.
    */
-  async confirm(grants: readonly Grant[], askedAt: number): Promise<readonly Grant[]> {
-    const isRecent = this.#context.time.now() - askedAt < this.#leaseMs / 2
-    const ids = grants.map(([, , id]) => id)
-    for (const id of ids) (this.#held.get(id) as HeldLease).isStarted = true
-    if (ids.length === 0 || (isRecent && !grants.some(([, , , mustReport]) => mustReport)))
-      return grants
-    const results = await this.#renew(ids)
-    return grants.filter((_, index) => results[index] === 'ok')
-  }
-
-  start(leaseId: number, delivery: EventDelivery): void {
-    ;(this.#held.get(leaseId) as HeldLease).delivery = delivery
-  }
-
-  /** Stops renewing those of the grants that were not passed to a handler. */
-  dropUnused(grants: readonly Grant[]): void {
-    for (const [, , id] of grants)
-      if (this.#held.get(id)?.delivery === undefined) this.#held.delete(id)
-  }
-
-  /** Queues a result for the next batch. `onResult` is called with the writer's verdict. */
-  report(entry: SettlementEntry, onResult?: Report['onResult']): void {
-    if (this.#reports.push({ entry, onResult }) > 1) return
-    this.#lastBatch = this.#lastBatch.then(() => this.#send())
-    this.#context.time.during(this.#lastBatch)
+  leave(): SettlementEntry[] {
+    this.#holder = { name: this.#holder.name }
+    for (const lease of this.#held.values()) if (lease.delivery === undefined) this.drop(lease)
+    return [...this.#held.values()].flatMap((lease) => [
+      { position: lease.position, leaseId: lease.id, action: 'release' as const },
+      renewalOf(lease),
+    ])
   }
 
   /** Resolves when all results queued so far have been sent. */
@@ -153,10 +193,13 @@ export class HeldLeases {
   async #send(): Promise<void> {
     await new Promise<void>(nextTick)
     const reports = this.#reports.splice(0)
+    for (const { lease } of reports) lease.unsent = undefined
     const results = await this.#settle(reports.map(({ entry }) => entry))
-    for (const [index, { entry, onResult }] of reports.entries()) {
-      this.#held.delete(entry.leaseId as number)
-      onResult?.(results[index] ?? 'ignored')
+    for (const [index, { lease, endsLease, onResult }] of reports.entries()) {
+      const result = results[index] ?? 'ignored'
+      if (endsLease) this.drop(lease)
+      else if (result === 'ignored') this.#abort(lease)
+      onResult?.(result)
     }
   }
 
@@ -174,38 +217,35 @@ export class HeldLeases {
 
   #renewLater(): void {
     if (this.#timer !== undefined || this.#task.isStopped || this.#held.size === 0) return
-    const { time } = this.#context
+    const { time, session } = this.#context
     this.#timer = time.after(Math.min(this.#leaseMs / RENEWALS_PER_LEASE, 1000), () => {
       this.#timer = undefined
       if (this.#renewals > 0) this.#abortUnconfirmed()
       // Do not wait for the previous renewal, whose reply may be queued behind a large event.
-      if (this.#held.size > 0)
-        time.during(this.#renew([...this.#held.keys()]).catch(() => this.#abortUnconfirmed()))
-      this.#renewLater()
+      if (this.#held.size > 0) this.renewSoon([...this.#held.values()])
+      if (!session.closed) this.#renewLater()
     })
     this.#timer.unref()
   }
 
-  async #renew(ids: readonly number[]): Promise<readonly EntryResult[]> {
+  /** Like `renew()`, in the background. */
+  renewSoon(leases: readonly OwnLease[]): void {
+    this.#context.time.during(this.renew(leases).catch(() => this.#abortUnconfirmed()))
+  }
+
+  /** Renews leases now, and marks those that have expired as lost. */
+  async renew(leases: readonly OwnLease[]): Promise<void> {
     const { writer, time } = this.#context
-    const [leases, sentAt] = [ids.map((id) => this.#held.get(id) as HeldLease), time.now()]
-    const entries = leases.map(
-      ({ position, isStarted }, index): SettlementEntry => ({
-        position,
-        action: 'renew',
-        leaseId: ids[index] as number,
-        isWaiting: !isStarted,
-      }),
-    )
+    const [entries, sentAt] = [leases.map(renewalOf), time.now()]
     this.#renewals++
     const { results } = await writer
       .call(SETTLE, { ...this.#holder, entries })
       .finally(() => this.#renewals--)
     for (const [index, lease] of leases.entries()) {
-      if (results[index] === 'ok') lease.confirmedAt = Math.max(lease.confirmedAt, sentAt)
-      else this.#abort(lease)
+      if (results[index] !== 'ok') this.#abort(lease)
+      else if (sentAt >= lease.confirmedAt)
+        Object.assign(lease, { confirmedAt: sentAt, isLost: false })
     }
-    return results
   }
 
   /** Aborts the handlers whose leases have probably expired, because no renewal was confirmed in time. */
@@ -214,7 +254,23 @@ export class HeldLeases {
     for (const lease of this.#held.values()) if (lease.confirmedAt <= expiredBy) this.#abort(lease)
   }
 
-  #abort({ delivery, position }: HeldLease): void {
-    delivery?.abort(leaseLost(this.#holder.name, position))
+  #abort(lease: OwnLease): void {
+    lease.isLost = true
+    lease.delivery?.abort(leaseLost(this.#holder.name, lease.position))
   }
 }
+
+const renewalOf = ({
+  id,
+  position,
+  isStarted,
+  delivery,
+  mayContinue,
+}: OwnLease): SettlementEntry => ({
+  position,
+  action: 'renew',
+  leaseId: id,
+  isWaiting: !isStarted,
+  isRunning: delivery !== undefined,
+  isLast: !mayContinue,
+})

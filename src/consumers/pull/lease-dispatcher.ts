@@ -4,6 +4,8 @@ import { overloaded } from '../../core/errors/errors.js'
 import { offAbort, onAbort } from '../../core/loop/abort.js'
 import { Mutex } from '../../core/loop/mutex.js'
 import { clearTimeout, now, setTimeout } from '../../core/loop/platform.js'
+import { within } from '../../core/loop/time.js'
+import { Waiters } from '../../core/loop/waiters.js'
 import { readEvents } from '../../core/read/by-position.js'
 import type { RecordedEvent, WorkerInfo } from '../../types/index.js'
 import type { LogConsumer } from '../run/consumer.js'
@@ -13,11 +15,12 @@ import type { LeasingRecord, PullRecord, RunState } from '../state/records.js'
 import {
   type EntryResult,
   type Grant,
+  type Lookahead,
   type ReceiveRequest,
   releasesOf,
   type SettleRequest,
 } from './calls.js'
-import { EventLeases } from './leases.js'
+import { EventLeases, type Offer } from './leases.js'
 import { type AttachedWorker, Workers } from './workers.js'
 
 const MAX_RECEIVERS = 1024
@@ -25,10 +28,15 @@ const MAX_RECEIVERS = 1024
 const CAUTIOUS_MS = 1500
 /** How long one receiver may spend loading due events from disk. Settlements are blocked meanwhile. */
 const LOADING_MS = 200
+/** The delay after leases could not be saved. */
+const RETRY_MS = 100
+/** How long a pause waits to hear from workers. They renew their leases every second. */
+const QUIET_MS = 2000
 
 /** A call that is waiting for events. */
 interface Receiver {
   readonly limit: number
+  readonly ahead: Lookahead | undefined
   readonly worker: AttachedWorker | undefined
   readonly reportsStart: boolean
   /** Whether its `waitMs` has passed, so that it gets a reply even if there are no events. */
@@ -51,6 +59,9 @@ export class LeaseDispatcher implements DeliveryStrategy {
   #suspect: Key | undefined
   /** Whether the current pass of `#serve()` has taken a key from the schedule. */
   #hasTaken = false
+  /** After a failed save, nothing is leased before this time. */
+  #retryAt = 0
+  readonly #pausing = new Waiters<undefined>()
   #isQueued = false
   #isStopped = false
 
@@ -58,7 +69,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     this.#consumer = consumer
     this.#pull = pull
     this.#workers = new Workers(() => consumer.alarms.now(), earlier)
-    this.#leases = new EventLeases(consumer, this.#workers, pull.leaseMs, earlier)
+    this.#leases = new EventLeases(consumer, this.#workers, pull, earlier)
     this.#runBy = consumer.alarms.earliest(() => this.run())
     this.#cautiousUntil = earlier !== undefined && earlier.upTo === undefined ? undefined : 0
   }
@@ -98,7 +109,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
     request: ReceiveRequest,
     signal: AbortSignal | undefined,
   ): Promise<readonly Grant[] | undefined> {
-    const { name, limit, waitMs, worker: identity, caller } = request
+    const { name, limit, ahead, waitMs, worker: identity, caller } = request
     return new Promise((resolve) => {
       if (this.#isStopped || signal?.aborted) return resolve(undefined)
       if (this.#receivers.size >= MAX_RECEIVERS) {
@@ -121,6 +132,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
           : undefined
       const receiver: Receiver = {
         limit,
+        ahead: identity && ahead,
         worker,
         reportsStart: identity !== undefined,
         isDue: waitMs === 0,
@@ -161,7 +173,14 @@ export class LeaseDispatcher implements DeliveryStrategy {
     })
   }
 
+  async untilQuiet(): Promise<void> {
+    await this.#mutex.run(() => {})
+    if (!this.#leases.mayStart || this.#isStopped) return
+    await within(QUIET_MS, this.#pausing.add(undefined), undefined)
+  }
+
   run(): void {
+    if (this.#pausing.size > 0 && !this.#leases.mayStart) this.#pausing.resolve(() => true)
     if (this.#isQueued || this.#receivers.size === 0) return
     const { state, onFailure } = this.#consumer
     this.#isQueued = true
@@ -170,6 +189,7 @@ export class LeaseDispatcher implements DeliveryStrategy {
 
   stop(): Promise<void> {
     this.#isStopped = true
+    this.#pausing.resolve(() => true)
     for (const receiver of this.#receivers) receiver.answer(undefined)
     return this.#mutex.run(() => {})
   }
@@ -181,23 +201,79 @@ export class LeaseDispatcher implements DeliveryStrategy {
     const isFailing = ({ worker }: Receiver): number => Number(worker?.isFailing === true)
     const receivers = [...this.#receivers].sort((one, other) => isFailing(one) - isFailing(other))
     for (const receiver of receivers) {
-      const { worker, reportsStart } = receiver
+      const { worker } = receiver
       const backsOffUntil = worker && this.#workers.backsOffUntil(worker)
-      if (backsOffUntil !== undefined && backsOffUntil > this.#consumer.alarms.now()) {
-        this.#runBy(backsOffUntil)
+      const waitsUntil = Math.max(backsOffUntil ?? 0, this.#retryAt)
+      if (waitsUntil > this.#consumer.alarms.now()) {
+        this.#runBy(waitsUntil)
         continue
       }
-      const keys = await this.#take(receiver, backsOffUntil !== undefined)
+      // A failing worker gets a single event as a probe, preferably a new one.
+      const isProbe = backsOffUntil !== undefined
+      const room = (this.#pull.globalConcurrency ?? Infinity) - this.#leases.handlers
+      const keys = await this.#take(receiver, Math.min(isProbe ? 1 : receiver.limit, room), isProbe)
       if (keys.length === 0) break
-      const grants = keys.map((key) => this.#leases.grant(key, worker, reportsStart))
-      // If this save fails, the next autosave repeats it.
-      if (worker?.isDistributed && this.#mayCrash(keys))
-        await this.#consumer.state.save().catch(() => {})
-      if (this.#receivers.has(receiver)) receiver.answer(grants)
-      else await this.#leases.settle(releasesOf(grants))
+      await this.#lease(receiver, keys)
     }
     for (const receiver of receivers) if (receiver.isDue) receiver.answer([])
     if (this.#hasTaken) this.#consumer.onChange()
+  }
+
+  async #lease(receiver: Receiver, keys: readonly Key[]): Promise<void> {
+    const { state, gate, alarms } = this.#consumer
+    const { worker, reportsStart } = receiver
+    const mayCrash = worker?.isDistributed === true && this.#mayCrash(keys)
+    const ahead = mayCrash ? undefined : this.#lookaheadOf(receiver)
+    const offers = ahead ? await this.#takeAhead(keys, ahead) : keys.map((key) => ({ key }))
+    const grants = this.#leases.grant(offers, worker, reportsStart)
+    // The next run could not count a lease that was not saved. Otherwise the next autosave repeats a failed save.
+    const mustSave = this.#pull.globalConcurrency !== undefined
+    const isSaved =
+      (mayCrash || mustSave) &&
+      (await state.save().then(
+        () => true,
+        () => false,
+      ))
+    if (mustSave && !isSaved) {
+      this.#retryAt = alarms.now() + RETRY_MS
+    } else if (this.#receivers.has(receiver)) {
+      for (const key of reportsStart ? [] : keys) gate.rate?.started(key)
+      return receiver.answer(grants)
+    }
+    await this.#leases.settle(releasesOf(grants))
+  }
+
+  /** Events are not leased ahead if each start has to be counted, or if they are likely to fail. */
+  #lookaheadOf({ ahead, worker }: Receiver): Lookahead | undefined {
+    const { globalConcurrency, rateLimit } = this.#pull
+    const isFailing = worker?.isFailing || this.#consumer.retries.isPaused
+    return isFailing || (globalConcurrency ?? rateLimit) !== undefined ? undefined : ahead
+  }
+
+  /** Offers runs of the keys that can start at once, and then further keys, until the lookahead is used up. */
+  async #takeAhead(first: readonly Key[], ahead: Lookahead): Promise<Offer[]> {
+    const mayBeHidden = this.#mayBeHidden
+    const offers: Offer[] = []
+    let left = ahead.events
+    const offer = (key: Key, most: number, startsAtOnce: boolean): void => {
+      const later = this.#leases.laterOf(key, Math.min(most, ahead.ofKey, left))
+      left -= later.length
+      offers.push({ key, later: startsAtOnce && later.length === 0 ? undefined : later })
+    }
+    for (const key of first) offer(key, Math.ceil(ahead.events / first.length), true)
+    while (left > 0 && !this.#isStopped) {
+      const key = this.#consumer.gate.take()
+      if (key === undefined) break
+      // After an expiry, the worker reports the start of a handler in advance.
+      if (key.record?.isExpiry) {
+        this.#consumer.state.schedule.release(key)
+        break
+      }
+      if ((key.events.length === 0 || mayBeHidden) && !(await this.#load(key))) continue
+      left--
+      offer(key, Infinity, false)
+    }
+    return offers
   }
 
   /**
@@ -209,20 +285,19 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return now() < this.#cautiousUntil || keys.some(({ record }) => record?.isExpiry === true)
   }
 
-  /** Takes the keys to lease to a receiver. A failing worker gets a single event as a probe, preferably a new one. */
-  async #take({ limit, worker }: Receiver, isProbe: boolean): Promise<Key[]> {
-    const { state, retries } = this.#consumer
-    const { native } = state.context.session
-    const mayBeHidden = native.deletionEpoch > 0 || native.hasExpired
+  /** Takes up to `limit` keys that a receiver can start at once. */
+  async #take({ worker }: Receiver, limit: number, prefersNew: boolean): Promise<Key[]> {
+    const { state, gate } = this.#consumer
+    const mayBeHidden = this.#mayBeHidden
     const keys: Key[] = []
     const postponed: Key[] = []
-    for (
-      const until = now() + LOADING_MS;
-      keys.length < (isProbe ? 1 : limit) && !this.#isStopped;
-    ) {
-      const key = retries.take(isProbe)
+    for (const until = now() + LOADING_MS; keys.length < limit && !this.#isStopped;) {
+      const key = gate.take(prefersNew)
       if (key === undefined) {
-        const loading = now() < until ? this.#consumer.loadDue() : undefined
+        // A receiver that does not wait must still get the events that the rate limit allows.
+        const reserving = gate.rate?.reserving
+        if (now() >= until && (reserving === undefined || keys.length > 0)) break
+        const loading = reserving ?? this.#consumer.loadDue()
         if (loading === undefined) break
         await loading
       } else if (worker?.isDistributed && !this.#mayLease(key)) {
@@ -234,6 +309,12 @@ export class LeaseDispatcher implements DeliveryStrategy {
     }
     for (const key of postponed) state.schedule.release(key)
     return keys
+  }
+
+  /** Whether any event is deleted or has expired, so that each has to be looked up before it is leased. */
+  get #mayBeHidden(): boolean {
+    const { native } = this.#consumer.state.context.session
+    return native.deletionEpoch > 0 || native.hasExpired
   }
 
   /**

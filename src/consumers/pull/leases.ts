@@ -8,8 +8,9 @@ import { PARKED, shortened } from '../handler/failures.js'
 import type { LogConsumer } from '../run/consumer.js'
 import type { Cause } from '../run/retries.js'
 import { type Key, keyOf } from '../state/key.js'
-import type { LeasingRecord } from '../state/records.js'
+import type { LeasingRecord, PullRecord } from '../state/records.js'
 import type { EntryResult, Grant, SettlementEntry } from './calls.js'
+import { Strays } from './strays.js'
 import type { AttachedWorker, Workers } from './workers.js'
 
 /** The minimum time between two scans for expired leases. */
@@ -30,6 +31,19 @@ interface ActiveLease {
   expiresAt: number
   /** Whether a handler is known to have started. Only then does an expiry use up an attempt. */
   isStarted: boolean
+  /** Whether its worker has reported that the handler is running. */
+  isRunning: boolean
+  /**
+   * The positions of the key's later events that it also covers, last first. It is set only if the worker has leased ahead,
+   * and so may have started none of them, nor the first.
+   */
+  later: number[] | undefined
+}
+
+/** A key to lease. `later` is set if the worker leases ahead, and has the positions of the other events in the run. */
+export interface Offer {
+  readonly key: Key
+  readonly later?: readonly number[] | undefined
 }
 
 export class EventLeases {
@@ -40,6 +54,12 @@ export class EventLeases {
   readonly #sweepBy: (time: number) => void
   /** The current leases, by position. */
   readonly #active = new Map<number, ActiveLease>()
+  /** Those that began as runs, by id, because a worker's entry may name any of their events. */
+  readonly #runs = new Map<number, ActiveLease>()
+  /** Present only with `globalConcurrency`. */
+  readonly #strays: Strays | undefined
+  /** For each key whose run has expired, the end of that run. Any event up to there may have crashed the worker. */
+  readonly #suspectUpTo = new WeakMap<Key, number>()
   /**
    * For each key whose next event has been leased before: that event's position, and the ids of its expired leases,
    * whose holders may still report success.
@@ -56,7 +76,7 @@ export class EventLeases {
   constructor(
     consumer: LogConsumer,
     workers: Workers,
-    leaseMs: number,
+    { leaseMs, globalConcurrency }: PullRecord,
     earlier: LeasingRecord | undefined,
   ) {
     const { alarms, state } = consumer
@@ -70,50 +90,108 @@ export class EventLeases {
       if (alarms.now() - dueAt < BLOCKED.lateMs) this.#sweep()
       else alarms.after(BLOCKED.graceMs, () => this.#sweep())
     })
+    this.#strays = globalConcurrency === undefined ? undefined : new Strays(earlier?.strays)
+    this.#sweepBy(this.#strays?.expire(alarms.now()) ?? Infinity)
   }
 
   get size(): number {
     return this.#active.size
   }
 
+  /** How many handlers may be running, as far as can be known. */
+  get handlers(): number {
+    return this.#active.size + (this.#strays?.size ?? 0) + this.#toInherit.length
+  }
+
+  /** Whether a worker may still start a handler for an event that it has leased. */
+  get mayStart(): boolean {
+    return this.#active
+      .values()
+      .some(
+        ({ worker, isRunning, later }) => worker?.isDistributed && (!isRunning || later?.length),
+      )
+  }
+
   record(isClosed: boolean): LeasingRecord {
     const leases = [...this.#toInherit]
-    for (const [position, { id, key, worker }] of this.#active)
-      if (worker?.isDistributed) leases.push([position, id, key.record?.counted ?? 0, worker.id])
-    return { leases, workers: this.#workers.infos, upTo: isClosed ? this.#grantedUpTo : undefined }
+    const strays = this.#strays && [...this.#strays.record]
+    for (const [position, { id, key, worker, later, expiresAt, isRunning }] of this.#active) {
+      const saved = [position, id, key.record?.counted ?? 0] as const
+      if (!worker?.isDistributed) strays?.push([id, position, expiresAt])
+      else if (later === undefined || (isRunning && later.length === 0))
+        leases.push([...saved, worker.id])
+      else leases.push([...saved, worker.id, later.toReversed()])
+    }
+    const upTo = isClosed ? this.#grantedUpTo : undefined
+    return { leases, strays, workers: this.#workers.infos, upTo }
   }
 
   /** Restores the leases that workers held during the previous run, so that their events are not delivered twice. */
   async inherit(): Promise<void> {
-    const { state } = this.#consumer
-    for (const [position, id, , worker = ''] of this.#toInherit) {
-      const key = await this.#keyOf(position)
-      if (key === undefined || key.isParked || key.state === 'running') continue
-      const [next] =
-        key.events.length > 0
-          ? [{ position: key.nextPosition }]
-          : (await state.readBacklog(key, false)).events
-      if (next?.position !== position || key.state === 'gone') continue
+    const { state, alarms } = this.#consumer
+    for (const [position, id, , worker = '', later] of this.#toInherit) {
+      const key = await this.#idleKeyAt(position)
+      if (key === undefined) {
+        this.#addStray(id, position, alarms.now() + this.#leaseMs)
+        continue
+      }
       state.schedule.startOutOfTurn(key, { position })
       // It is not known when the worker read the event.
       key.readEpoch = 0
-      this.#begin(key, id, this.#workers.see({ id: worker }), true)
+      this.#begin(key, id, this.#workers.see({ id: worker }), later === undefined, later)
     }
     this.#toInherit = []
   }
 
+  /** Returns the key whose next event is at a position, unless it is running or parked. */
+  async #idleKeyAt(position: number): Promise<Key | undefined> {
+    const key = await this.#keyOf(position)
+    if (key === undefined || key.isParked || key.state === 'running') return undefined
+    const [next] =
+      key.events.length > 0
+        ? [{ position: key.nextPosition }]
+        : (await this.#consumer.state.readBacklog(key, false)).events
+    return next?.position === position && key.state !== 'gone' ? key : undefined
+  }
+
+  #addStray(id: number, position: number, until: number): void {
+    this.#strays?.add(id, position, until)
+    if (this.#strays !== undefined) this.#sweepBy(until)
+  }
+
   /**
-   * Leases the next event of a key that was taken from the schedule.
+   * Returns the positions of up to `most` events that can be leased in a run with a key's next one. After an expiry, events
+   * are leased singly, so that the one which crashes its worker is found.
+   */
+  laterOf(key: Key, most: number): number[] {
+    if (key.record?.isExpiry || key.nextPosition <= (this.#suspectUpTo.get(key) ?? -1)) return []
+    return key.events.slice(1, 1 + most).map(({ event }) => event.position)
+  }
+
+  /**
+   * Leases the next events of keys that were taken from the schedule.
    *
    * A worker with `reportsStart` confirms in its first renewal that the handler has started, which needs no extra call.
    * But a handler can crash its process before that renewal. So after an expiry, the grant makes the worker renew
    * first.
    */
-  grant(key: Key, worker: AttachedWorker | undefined, reportsStart: boolean): Grant {
-    this.#begin(key, ++this.#lastId, worker, !reportsStart)
-    key.readEpoch = this.#consumer.state.context.session.native.deletionEpoch
-    const { isExpiry = false, failedUpTo = -1 } = key.record ?? {}
-    return [key.nextPosition, key.attempts + 1, this.#lastId, isExpiry, failedUpTo]
+  grant(
+    offers: readonly Offer[],
+    worker: AttachedWorker | undefined,
+    reportsStart: boolean,
+  ): Grant[] {
+    const { deletionEpoch } = this.#consumer.state.context.session.native
+    return offers.map(({ key, later }): Grant => {
+      const id = ++this.#lastId
+      this.#begin(key, id, worker, !reportsStart, later)
+      key.readEpoch = deletionEpoch
+      const { isExpiry = false, failedUpTo = -1 } = key.record ?? {}
+      const [position, attempt] = [key.nextPosition, key.attempts + 1]
+      if (later?.length) return [position, attempt, id, isExpiry, failedUpTo, later]
+      return isExpiry || failedUpTo >= 0
+        ? [position, attempt, id, isExpiry, failedUpTo]
+        : [position, attempt, id]
+    })
   }
 
   /** For a leased event, the last position that its failed attempts may have appended. */
@@ -121,25 +199,38 @@ export class EventLeases {
     return this.#active.get(position)?.key.record?.failedUpTo
   }
 
-  #begin(key: Key, id: number, worker: AttachedWorker | undefined, isStarted: boolean): void {
+  #begin(
+    key: Key,
+    id: number,
+    worker: AttachedWorker | undefined,
+    isStarted: boolean,
+    later: readonly number[] | undefined,
+  ): void {
     const now = this.#consumer.alarms.now()
-    key.startedAt ??= now
-    if (worker !== undefined) worker.busy++
-    this.#active.set(key.nextPosition, {
+    const expiresAt = now + this.#leaseMs
+    const lease = {
       id,
       key,
       worker,
-      expiresAt: now + this.#leaseMs,
+      expiresAt,
       isStarted,
-    })
-    this.#grantedUpTo = Math.max(this.#grantedUpTo, key.nextPosition)
+      isRunning: false,
+      later: later?.toReversed(),
+    }
+    key.startedAt ??= now
+    if (worker !== undefined) worker.busy++
+    this.#active.set(key.nextPosition, lease)
+    if (later?.length) this.#runs.set(id, lease)
+    this.#grantedUpTo = Math.max(this.#grantedUpTo, later?.at(-1) ?? key.nextPosition)
     this.#consumer.retries.watch()
-    this.#sweepBy(now + this.#leaseMs)
+    this.#sweepBy(expiresAt)
   }
 
   /** Applies all entries, or none if one of them names the position of an event that was never delivered. */
   async settle(entries: readonly SettlementEntry[]): Promise<EntryResult[]> {
-    const keys = entries.map(({ position }) => this.#active.get(position)?.key)
+    const keys = entries.map(
+      ({ position, leaseId = -1 }) => (this.#runs.get(leaseId) ?? this.#active.get(position))?.key,
+    )
     for (const [index, entry] of entries.entries()) keys[index] ??= await this.#lateKeyOf(entry)
     const hasSuccess = entries.some(({ action }) => action === 'done')
     return entries.map((entry, index) => this.#apply(entry, keys[index], hasSuccess))
@@ -184,9 +275,16 @@ export class EventLeases {
   #apply(entry: SettlementEntry, key: Key | undefined, hasSuccess: boolean): EntryResult {
     const { position, action, leaseId } = entry
     const { state, retries, alarms } = this.#consumer
-    if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
+    const run = leaseId === undefined ? undefined : this.#runs.get(leaseId)
+    if (run !== undefined && action === 'renew') return this.#renew(run, entry)
+    if (run !== undefined && action === 'done') return this.#finishUpTo(run, position)
     const lease = this.#active.get(position)
     const holdsLease = lease !== undefined && (leaseId ?? lease.id) === lease.id
+    if (!holdsLease && this.#strays !== undefined) {
+      this.#strays.note(entry, alarms.now() + this.#leaseMs)
+      this.#sweepBy(alarms.now() + this.#leaseMs)
+    }
+    if (key === undefined || key.state === 'gone' || key.nextPosition !== position) return 'ignored'
     if (action === 'done') {
       const counts =
         holdsLease ||
@@ -196,20 +294,18 @@ export class EventLeases {
       if (!counts) return 'ignored'
       if (lease === undefined) state.schedule.startOutOfTurn(key, { position })
       else this.#remove(lease)
+      if (lease !== undefined && !holdsLease) this.#addStray(lease.id, position, lease.expiresAt)
       if (holdsLease && lease.worker) this.#workers.succeeded(lease.worker)
       retries.succeeded(key)
       return 'ok'
     }
     if (!holdsLease) return 'ignored'
-    if (action === 'renew') {
-      lease.expiresAt = alarms.now() + this.#leaseMs
-      // Only workers report when their handler starts. For a caller of `receive()`, it starts when that call returns.
-      lease.isStarted = !lease.worker?.isDistributed || !entry.isWaiting
-      return 'ok'
-    }
+    if (action === 'renew') return this.#renew(lease, entry)
     this.#end(lease, [])
-    if (action === 'release') state.schedule.release(key)
-    else if (action === 'defer')
+    if (action === 'release') {
+      if (!lease.isStarted) key.startedAt = undefined
+      state.schedule.release(key)
+    } else if (action === 'defer')
       retries.defer(key, { ...entry, failedUpTo: entry.failedUpTo ?? key.record?.failedUpTo })
     else {
       const message = shortened(String(entry.error ?? UNEXPLAINED))
@@ -229,6 +325,47 @@ export class EventLeases {
         this.warnOfParking(position, EXHAUSTED)
       return outcome
     }
+    return 'ok'
+  }
+
+  #renew(lease: ActiveLease, { position, isWaiting, isRunning, isLast }: SettlementEntry): 'ok' {
+    const { alarms, gate } = this.#consumer
+    // In a run, the worker may be at a later event, while the results of earlier ones are on their way.
+    const isCurrent = position === lease.key.nextPosition
+    lease.expiresAt = alarms.now() + this.#leaseMs
+    // Only workers report when their handler starts. For a caller of `receive()`, it starts when that call returns.
+    lease.isStarted = !lease.worker?.isDistributed || (isCurrent && !isWaiting)
+    lease.isRunning = isCurrent && isRunning === true
+    if (lease.isRunning) gate.rate?.started(lease.key)
+    if (isLast) lease.later &&= lease.later.filter((one) => one <= position)
+    return 'ok'
+  }
+
+  /** Finishes the events of a run up to a position. The lease moves on to the next one, or ends with the last. */
+  #finishUpTo(lease: ActiveLease, position: number): EntryResult {
+    const { state, retries, alarms } = this.#consumer
+    const { key, worker, later = [] } = lease
+    if (position < key.nextPosition) return 'ignored'
+    if (worker !== undefined) this.#workers.succeeded(worker)
+    this.#remove(lease)
+    for (;;) {
+      retries.succeeded(key)
+      const next = later.pop()
+      // A key that has become slow has dropped its later events. An inherited run may have others than the key.
+      const isNext =
+        next !== undefined &&
+        key.state === 'idle' &&
+        (key.events.length > 0 ? next === key.nextPosition : next <= key.backlogEnd)
+      if (!isNext) return 'ok'
+      state.schedule.startOutOfTurn(key, { position: next })
+      if (next > position) break
+    }
+    key.startedAt = alarms.now()
+    lease.isStarted = lease.isRunning = false
+    if (worker !== undefined) worker.busy++
+    this.#active.set(key.nextPosition, lease)
+    this.#runs.set(lease.id, lease)
+    retries.watch()
     return 'ok'
   }
 
@@ -254,7 +391,10 @@ export class EventLeases {
     return ended?.position === key.nextPosition ? ended.expiredIds : []
   }
 
-  #remove({ key, worker }: ActiveLease): void {
+  #remove({ id, key, worker }: ActiveLease): void {
+    // Its handler may have started, although the worker has not said so.
+    this.#consumer.gate.rate?.started(key)
+    this.#runs.delete(id)
     this.#active.delete(key.nextPosition)
     if (worker !== undefined) worker.busy--
   }
@@ -271,11 +411,12 @@ export class EventLeases {
   /** Treats each expired lease as a failure, and schedules the next scan. */
   #sweep(): void {
     const now = this.#consumer.alarms.now()
-    let next = Infinity
+    let next = this.#strays?.expire(now) ?? Infinity
     for (const [position, lease] of this.#active) {
       if (lease.expiresAt > now) next = Math.min(next, lease.expiresAt)
       else {
         this.#end(lease, [lease.id])
+        if (lease.later?.length) this.#suspectUpTo.set(lease.key, lease.later[0] as number)
         const cause = lease.isStarted ? 'event' : 'undelivered'
         const outcome = this.#consumer.retries.failed(lease.key, {
           cause,

@@ -26,12 +26,14 @@ import {
   namedStart,
   type Order,
   orderingOf,
+  sharedLimitsOf,
 } from '../options.js'
 import { filtersIdOf } from '../ownership/handover.js'
 import type { PullRecord } from '../state/records.js'
 import { passingErrorIn, waitFor } from '../store-waits.js'
 import {
   ACTIONS,
+  type Lookahead,
   type PullDefinition,
   type ReceiveRequest,
   type SettlementEntry,
@@ -45,6 +47,8 @@ export const PULL_OPTIONS = [
   'order',
   'due',
   'attempts',
+  'globalConcurrency',
+  'rateLimit',
   'leaseMs',
   'retryDelayMs',
   'durability',
@@ -67,6 +71,7 @@ export function pullOptions(options: unknown = {}): Pick<
   const pull = {
     attempts: attemptsOf(given.attempts),
     leaseMs: leaseMsOf(given.leaseMs ?? 30_000),
+    ...sharedLimitsOf(given),
     retryDelayMs: retryDelayMs === undefined ? undefined : delaysOf(retryDelayMs),
     ...(given.durability !== undefined && { durability: deliveryDurability(given.durability) }),
     metadata: metadata === undefined ? undefined : metadataText(metadata),
@@ -148,7 +153,17 @@ export function checkReceive(
     limit: integer(given.limit ?? 10, 'options.limit', 1, MAX_EVENTS),
     waitMs: integer(given.waitMs ?? 0, 'options.waitMs', 0, MAX_WAIT_MS),
     worker: checkWorker(given.worker as ReceiveRequest['worker']),
+    ahead: given.ahead === undefined ? undefined : lookaheadOf(given.ahead),
+    wantsEvents: given.wantsEvents === true,
     caller: given.caller === undefined ? undefined : callerName(given.caller),
+  }
+}
+
+function lookaheadOf(value: unknown): Lookahead {
+  const { events, ofKey } = Object(value)
+  return {
+    events: integer(events, 'ahead.events', 0, MAX_EVENTS),
+    ofKey: integer(ofKey, 'ahead.ofKey', 0, MAX_EVENTS),
   }
 }
 

@@ -24,7 +24,10 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
-  readonly #terms: Pick<ReceiveReply, 'leaseMs' | 'generation' | 'durability' | 'nodeLease'>
+  readonly #terms: Pick<
+    ReceiveReply,
+    'leaseMs' | 'generation' | 'durability' | 'nodeLease' | 'isLimited'
+  >
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
@@ -45,15 +48,23 @@ export class PullRun {
         const definition = await define()
         const { order, due } = definition
         const pull = pullPolicyOf(definition)
-        const options = { ...pull, order, due, concurrency: Infinity, lineage: false }
+        const options = {
+          ...pull,
+          order,
+          due,
+          concurrency: Infinity,
+          maxHandlers: Infinity,
+          lineage: false,
+        }
         // `prepare()` saves under this lease, so it fails if another node has taken over.
         const nodeLease = await leaseOf()
         const job = { ...definition, context, owner, options }
-        const { state, origin, earlier } = await prepare(job, definition.worker !== 'standby')
+        const prepared = await prepare(job, definition.worker !== 'standby')
+        const { origin, earlier } = prepared
         const terms = { generation: origin.generation, nodeLease }
         return () => {
           const consumer = new LogConsumer(
-            state,
+            prepared,
             pull,
             (own) => new LeaseDispatcher(own, pull, earlier),
           )
@@ -80,8 +91,9 @@ export class PullRun {
   ) {
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
-    const { leaseMs, durability } = definition.pull
-    this.#terms = { ...run, leaseMs, durability }
+    const { leaseMs, durability, globalConcurrency, rateLimit } = definition.pull
+    const isLimited = (globalConcurrency ?? rateLimit) !== undefined
+    this.#terms = { ...run, leaseMs, durability, isLimited }
     consumer.keepAlive(false)
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()

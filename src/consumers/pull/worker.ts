@@ -1,5 +1,5 @@
 // The `Consumer` that `consume()` returns with `distribute`. It is one of several workers of a pull consumer: it asks
-// the writer for leases, runs the handler for their events, and reports the results.
+// the writer for leases, and passes them to its `LeaseRunner`.
 
 import { inspect } from 'node:util'
 import { bucketDurability, mayConfirmLater } from '../../bucket/store/durability.js'
@@ -10,7 +10,6 @@ import { KeepAlive } from '../../core/loop/alive.js'
 import { nextTick, wait } from '../../core/loop/platform.js'
 import { isTemporary, longWait, Task } from '../../core/loop/task.js'
 import { within } from '../../core/loop/time.js'
-import { resultBudget } from '../../core/loop/turn-budget.js'
 import {
   formatFilters,
   formatForInspect,
@@ -18,28 +17,16 @@ import {
 } from '../../core/read/inspection.js'
 import { waitUpTo } from '../../core/read/up-to.js'
 import { strictMethods } from '../../core/validate/arity.js'
-import { impersonalSummary } from '../../personal/read/impersonal.js'
-import type { Consumer, RecordedEvent } from '../../types/index.js'
+import type { Consumer } from '../../types/index.js'
 import { AWAIT_CONSUMER } from '../calls.js'
-import { savedMessage } from '../encrypted-errors.js'
-import { currentDelivery, EventDelivery, trackAttempt } from '../handler/delivery.js'
-import { causeOf, deferralOf, FailureReports, textOf } from '../handler/failures.js'
-import { RunningHandlers } from '../handler/running-handlers.js'
+import { currentDelivery } from '../handler/delivery.js'
 import type { HandlerJob } from '../job.js'
 import { CLOSING_MS, closingTimeout } from '../options.js'
 import { beginStandby } from '../ownership/backfill.js'
 import { readRecord } from '../state/records.js'
-import {
-  CREATE_CONSUMER,
-  type Grant,
-  type PullStatus,
-  RECEIVE,
-  type ReceiveReply,
-  SETTLE,
-  type WorkerIdentity,
-} from './calls.js'
-import { readLeased } from './client.js'
+import { CREATE_CONSUMER, type PullStatus, RECEIVE, SETTLE, type WorkerIdentity } from './calls.js'
 import { HeldLeases } from './held-leases.js'
+import { LeaseRunner } from './lease-runner.js'
 import { selectionOf } from './options.js'
 
 /** How long one request waits for events. A worker that is behind asks more often, to find out when it is live. */
@@ -51,23 +38,19 @@ const LEAVING_MS = 3000
 /** `RECEIVE` as a long-lived call, which survives an outage of the writer and does not keep the process alive. */
 const WAIT_FOR_EVENTS: typeof RECEIVE = { ...RECEIVE, lasts: 'long-lived' }
 
-const ACTIONS = { permanent: 'park', event: 'fail', unknown: 'retry' } as const
-
 export class Worker implements Consumer {
   readonly stopped: Promise<void>
   readonly #job: HandlerJob
   readonly #identity: WorkerIdentity
-  readonly #handlers: RunningHandlers
   readonly #leases: HeldLeases
-  readonly #failures: FailureReports
+  readonly #runner: LeaseRunner
   /** Asks for events, until the worker closes. */
   readonly #task: Task
   readonly #alive = new KeepAlive()
   #status: PullStatus = { position: -1, live: false }
   #state: 'new' | 'active' | 'standby' | 'restored' = 'new'
   #refuseOtherLog: () => void
-  #running = 0
-  #onFree: (() => void) | undefined
+  #isLimited = false
   #ending: Promise<void> | undefined
   #onEnd = (): void => {}
   #settle!: { resolve(): void; reject(error: unknown): void }
@@ -108,11 +91,10 @@ export class Worker implements Consumer {
       waiting,
       listedIn: context.session.health.conditions,
     })
-    this.#handlers = new RunningHandlers(name, context.session.health.conditions)
-    this.#failures = new FailureReports(job)
     this.#leases = new HeldLeases(context, { name, worker: this.#identity }, (status) => {
       this.#status = status
     })
+    this.#runner = new LeaseRunner(job, this.#leases)
     this.stopped = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
     })
@@ -142,7 +124,8 @@ export class Worker implements Consumer {
   async #join(): Promise<void> {
     const { context, name, filters, options, start, isFromNow } = this.#job
     const { order, due, attempts, leaseMs, retryDelayMs, durability } = options
-    const pull = { attempts, leaseMs, retryDelayMs, durability }
+    const { globalConcurrency, rateLimit } = options
+    const pull = { attempts, leaseMs, globalConcurrency, rateLimit, retryDelayMs, durability }
     // A restored server may have no record of the consumer. Otherwise a missing record means that it was deleted.
     const isNew =
       this.#state === 'new' ||
@@ -222,83 +205,38 @@ export class Worker implements Consumer {
     return (await readRecord(this.#job.context.state, this.name)) !== undefined
   }
 
-  /** Waits for a free handler, asks for as many events as can run, and starts their handlers. */
+  /** Waits for a free place, asks for events, and starts their handlers. */
   async #receive(): Promise<void> {
     const { context, name, options } = this.#job
+    const { access, info, session, time, writer } = context
     const { signal } = this.#task
-    const limit = options.concurrency - this.#running
-    if (limit === 0) {
+    const runner = this.#runner
+    const limit = runner.free
+    const message = runner.handlers.abandoned.problem(options.maxHandlers)
+    if (message === undefined) session.health.conditions.end(this)
+    else session.health.conditions.raise(this, { code: 'CONSUMER_FAILING', name, message })
+    if (limit <= 0) {
       await new Promise<void>((resolve) => {
-        this.#onFree = resolve
+        runner.onFree = resolve
       })
       // Wait a tick, so that handlers that end together share one request.
       return new Promise<void>(nextTick)
     }
+    // Leasing ahead saves round trips, and a worker beside its writer has none.
+    const ahead = access.mode === 'embedded' && !info.isNode ? undefined : runner.pace.ahead
     // Limit the number of results that are waiting to be reported.
-    if (this.#leases.size > 2 * options.concurrency) await this.#leases.flushed()
+    if (this.#leases.size > 2 * (options.concurrency + (ahead?.events ?? 0)))
+      await this.#leases.flushed()
     this.#refuseIfRestored()
     const waitMs = this.#status.live ? WAIT_MS.live : WAIT_MS.behind
-    const receive = { name, limit, waitMs, worker: this.#identity }
-    const askedAt = context.time.now()
-    const received = await context.writer.call(WAIT_FOR_EVENTS, receive, { signal })
+    const wantsEvents = access.mode === 'connected'
+    const receive = { name, limit, ahead, waitMs, wantsEvents, worker: this.#identity }
+    const askedAt = time.now()
+    const received = await writer.call(WAIT_FOR_EVENTS, receive, { signal })
     if (received === undefined || signal.aborted) return
-    this.#status = received
-    this.#leases.add(received)
-    try {
-      const events = await readLeased(context, name, received)
-      for (const grant of await this.#leases.confirm([...events.keys()], askedAt)) {
-        if (resultBudget.isSpentSampled()) await resultBudget.nextTurn()
-        if (!signal.aborted) void this.#handle(events.get(grant) as RecordedEvent, grant, received)
-      }
-    } finally {
-      this.#leases.dropUnused(received.grants)
-    }
-  }
-
-  async #handle(
-    event: RecordedEvent,
-    [position, attempt, leaseId, , failedUpTo]: Grant,
-    received: ReceiveReply,
-  ): Promise<void> {
-    const { context, name, handler, options } = this.#job
-    const origin = { context, name, generation: received.generation, lineage: options.lineage }
-    const delivery = new EventDelivery(origin, event, attempt, failedUpTo)
-    const lease = { position, leaseId }
-    const tracked = trackAttempt(context, event)
-    this.#running++
-    this.#handlers.add(delivery)
-    this.#leases.start(leaseId, delivery)
-    try {
-      await delivery.handTo(handler, tracked)
-      tracked?.end()
-      if (this.#handlers.end(delivery)) this.#leases.report({ ...lease, action: 'done' })
-    } catch (error) {
-      tracked?.end()
-      if (delivery.hasUncertainAppends) await delivery.locateAppends()
-      const deferral = deferralOf(error, event, this.#job.context.session)
-      const text = textOf(error)
-      const message = tracked && !deferral ? await savedMessage(tracked, event, text) : text
-      if (!this.#handlers.end(delivery)) return
-      if (delivery.signal.aborted) return this.#leases.report({ ...lease, action: 'release' })
-      const failed = { ...lease, failedUpTo: delivery.appendedUpTo }
-      if (deferral) {
-        this.#failures.deferred({ event, attempt, error })
-        return this.#leases.report({ ...failed, action: 'defer', ...deferral })
-      }
-      if (this.#failures.skips(event, error))
-        return this.#leases.report({ ...lease, action: 'done' })
-      const errorSummary = tracked && impersonalSummary(error)
-      this.#leases.report(
-        { ...failed, action: ACTIONS[causeOf(error, event)], error: message, errorSummary },
-        (result) => {
-          const outcome = result === 'ok' || result === 'ignored' ? 'retry' : result
-          this.#failures.report({ event, attempt, error }, outcome, tracked?.use)
-        },
-      )
-    } finally {
-      this.#running--
-      this.#onFree?.()
-    }
+    this.#status = { position: received.position, live: received.live }
+    this.#isLimited = received.isLimited
+    await runner.start(received, limit, askedAt)
   }
 
   async upTo(target?: unknown, options?: unknown): Promise<void> {
@@ -342,10 +280,12 @@ export class Worker implements Consumer {
   async #finish(limitMs: number, failure: { readonly error: unknown } | undefined): Promise<void> {
     const reason = consumerClosed(this.name)
     this.#task.stop(failure?.error ?? reason)
-    await this.#handlers.drain(limitMs, reason)
+    this.#runner.stop()
+    this.#job.context.session.health.conditions.end(this)
+    await this.#runner.handlers.drain(limitMs, reason)
     // If leaving fails, the leases expire instead.
     await within(LEAVING_MS, this.#leave(), undefined).catch(() => {})
-    this.#leases.close()
+    this.#closeLeases()
     this.unref()
     this.#onEnd()
     if (failure === undefined) this.#settle.resolve()
@@ -354,8 +294,15 @@ export class Worker implements Consumer {
 
   async #leave(): Promise<void> {
     await this.#leases.flushed()
-    const settle = { name: this.name, entries: [], leaving: this.#identity.id }
+    const settle = { name: this.name, entries: this.#leases.leave(), leaving: this.#identity.id }
     if (this.#state === 'active') this.#status = await this.#job.context.writer.call(SETTLE, settle)
+  }
+
+  /** Handlers that have outlasted closing count towards `globalConcurrency`, so the writer hears of them until they end. */
+  #closeLeases(): void {
+    const [runner, leases] = [this.#runner, this.#leases]
+    if (runner.isIdle || !this.#isLimited) leases.close()
+    else runner.onFree = () => runner.isIdle && void leases.flushed().then(() => leases.close())
   }
 
   [Symbol.asyncDispose](): Promise<void> {

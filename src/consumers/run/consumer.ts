@@ -3,6 +3,7 @@
 //
 // - `LogReader` reads the log into the schedule.
 // - A `DeliveryStrategy` takes keys from the schedule, and delivers their events.
+// - `StartGate` holds them back during a pause, and for the rate limit.
 // - `Retries` decides what happens after a success or a failure.
 // - `Timers` loads durable timers when they are due.
 // - `Autosave` saves the progress.
@@ -11,6 +12,7 @@
 
 import { consumerClosed, hasCode } from '../../core/errors/errors.js'
 import { publishChange } from '../../core/health/telemetry.js'
+import { isTemporary } from '../../core/loop/task.js'
 import { within } from '../../core/loop/time.js'
 import { Waiters } from '../../core/loop/waiters.js'
 import { syncStore } from '../../core/sync.js'
@@ -28,12 +30,16 @@ import { Autosave } from './autosave.js'
 import { LogReader } from './log-reader.js'
 import type { DeliveryStrategy } from './parts.js'
 import { Retries, type RetryOptions } from './retries.js'
+import type { PreparedRun } from './start.js'
+import { StartGate } from './start-gate.js'
 import { Timers } from './timers.js'
+import { writerTime } from './writer-time.js'
 
 /** JavaScript timers do not notice a jump of the clock, so a consumer with waiting events also checks it this often. */
 const CLOCK_CHECK_MS = 1000
 /** How long `consumers.get()` waits for the run to read the log, so that it counts timers that were just appended. */
 const SCHEDULING_MS = 200
+const PAUSE_RETRY_MS = 500
 
 export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   implements RunningConsumerCalls
@@ -41,6 +47,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   readonly state: ConsumerState
   readonly alarms: Alarms
   readonly retries: Retries
+  readonly gate: StartGate
   readonly delivery: D
   readonly stopped: Promise<void>
   readonly timers: Timers | undefined
@@ -67,8 +74,8 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   }
 
   constructor(
-    state: ConsumerState,
-    options: RetryOptions & Pick<PullRecord, 'durability'>,
+    { state, isPaused }: Pick<PreparedRun, 'state' | 'isPaused'>,
+    options: RetryOptions & Pick<PullRecord, 'durability' | 'rateLimit'>,
     createDelivery: (consumer: LogConsumer) => D,
   ) {
     const { context, record, name } = state
@@ -76,7 +83,8 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.alarms = new Alarms(context.time)
     this.retries = new Retries(state, options, this.alarms, this.onChange)
     this.timers = record.due && new Timers(state, (positions) => this.delivery.read(positions))
-    this.#stopStepping = record.due && context.time.stepThrough?.()
+    this.gate = new StartGate(this, options.rateLimit, isPaused)
+    this.#stopStepping = (record.due ?? options.rateLimit) && context.time.stepThrough?.()
     this.#autosave = new Autosave(this)
     this.#wakeBy = this.alarms.earliest(this.onChange)
     this.#reader = new LogReader(this, options.durability)
@@ -86,6 +94,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
       fields: (checkpoint) => ({
         ...this.delivery.runState(this.#ending !== undefined),
         missed: this.#reader.follower.missed.upTo(checkpoint),
+        starts: this.gate.rate?.record(this.#ending !== undefined),
         outage: { isOn: outage.isOn, firstSuccesses: outage.firstSuccesses },
       }),
       openTimers: () => this.timers?.open ?? [],
@@ -114,7 +123,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   }
 
   problem(): string | undefined {
-    return this.#autosave.problem ?? this.#reader.problem
+    return this.#autosave.problem ?? this.#reader.problem ?? this.delivery.problem
   }
 
   get live(): boolean {
@@ -157,7 +166,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     const { schedule, name } = this.state
     const timers = this.timers
     if (timers) await this.#readTo(position)
-    const now = timers ? await timers.writerTime() : 0
+    const now = timers ? await writerTime(this.state) : 0
     if (this.#ending !== undefined) throw consumerClosed(name)
     const isDone = (): boolean => schedule.isDone(position) && (timers?.areDoneBy(now) ?? true)
     if (isDone()) return
@@ -202,6 +211,14 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
 
   skip(key: string, only?: ParkedSelection): Promise<boolean> {
     return skipParked(this.state, key, only).finally(this.onChange)
+  }
+
+  async readPause(): Promise<void> {
+    await this.gate.readPause().then(this.onChange, (error: unknown) => {
+      if (isTemporary(error)) this.alarms.after(PAUSE_RETRY_MS, () => void this.readPause())
+      else this.onFailure(error)
+    })
+    if (this.gate.isPaused) await this.delivery.untilQuiet?.()
   }
 
   reveal(errors: readonly string[]): Promise<readonly string[]> {
@@ -254,7 +271,7 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
       return
     this.#isCheckingClock = true
     const check = async (): Promise<void> => {
-      await this.timers?.writerTime().catch(() => {})
+      if (this.timers) await writerTime(this.state).catch(() => {})
       this.#isCheckingClock = false
       this.#wake()
     }

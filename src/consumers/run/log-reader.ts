@@ -9,6 +9,7 @@ import type { DeliveryDurability, EventType, RecordedEvent } from '../../types/i
 import { deliverable, keyOf } from '../state/key.js'
 import type { RunParts } from './parts.js'
 import { scheduleTimer } from './timers.js'
+import { writerTime } from './writer-time.js'
 
 export class LogReader {
   readonly follower: Follower<EventType>
@@ -62,7 +63,7 @@ export class LogReader {
     const { schedule, waiting, record, name, context } = consumer.state
     // Let `consume()` resolve before the handler is first called.
     await new Promise<void>(nextTick)
-    await consumer.timers?.writerTime()
+    if (consumer.timers) await writerTime(consumer.state)
     for (;;) {
       while (!this.#hasRoom) {
         await new Promise<void>((resolve) => {

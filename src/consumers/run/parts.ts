@@ -24,6 +24,8 @@ export interface RunParts {
 export interface DeliveryStrategy {
   readonly handlers?: RunningHandlers
   readonly workers?: readonly WorkerInfo[]
+  /** Why it delivers nothing, if that needs attention. */
+  readonly problem?: string | undefined
   /** A save that `upTo()` has to wait for. */
   readonly saving?: Promise<void> | undefined
   /** Returns the part of an event that the schedule keeps in memory. */
@@ -38,6 +40,8 @@ export interface DeliveryStrategy {
    * Stops delivering, and waits up to `limitMs` for running handlers. Those that take longer are aborted with `reason`.
    */
   stop(limitMs: number, reason: unknown): Promise<void>
+  /** Resolves when the events that were handed out before a pause have started or come back. */
+  untilQuiet?(): Promise<void>
   /** Called for a timer that was parked without an attempt, because it has no valid due time. */
   onParked?(event: RecordedEvent, error: Error): void
   /** Called if the run's last save is rejected because the name has a new owner. */

@@ -32,11 +32,13 @@ import {
   type LeasingRecord,
   type Owner,
   pageName,
+  readPausedAt,
   readRecord,
 } from '../state/records.js'
 import type { SaveCall } from '../state/saving.js'
 import { ConsumerState } from '../state/state.js'
 import { needsRegrouping, refuseWithoutDue, regroup } from './regrouping.js'
+import { writerTime } from './writer-time.js'
 
 /** A pull consumer holds only positions in memory, so it can afford a larger window and more slow keys. */
 const LIMITS = { handler: { window: 1024, slow: 64 }, pull: { window: 4096, slow: Infinity } }
@@ -47,6 +49,7 @@ export interface PreparedRun {
   readonly crashes: CrashDetector
   /** Events that an earlier owner finished but could not save. */
   readonly finished: readonly Checkpoint[]
+  readonly isPaused: boolean
   /** The leases and workers of the previous run. */
   readonly earlier: LeasingRecord | undefined
 }
@@ -98,9 +101,12 @@ export async function prepare(
     lost?.throwIfAborted()
     await writer.call(SAVE_CONSUMER, { ...saved, name, holding: owner.holding })
   }
-  const limits = { concurrency, ...LIMITS[pull ? 'pull' : 'handler'] }
+  const { window, slow } = LIMITS[pull ? 'pull' : 'handler']
+  // With a limit of the program's own, the number of slow handlers needs no other.
+  const limits = { concurrency, window, slow: options.maxHandlers < Infinity ? Infinity : slow }
   const losses = lossNotes(context, name, since)
   const state = new ConsumerState({ context, name, stored, record, limits, write, losses })
+  if (options.rateLimit) await writerTime(state)
   await state.restore(options.retryDelayMs?.[1] ?? 0)
   if (stored !== undefined && record.waiting === undefined) await removeUnusedPages(state)
   const oldKeys = regroups ? await regroup(state, stored) : []
@@ -147,6 +153,7 @@ export async function prepare(
     state,
     crashes,
     finished,
+    isPaused: (await readPausedAt(context.state, name)) !== undefined,
     earlier: stored?.leasing && { ...stored.leasing, leases: kept?.leasing?.leases ?? [] },
   }
 }

@@ -4,12 +4,12 @@
 import { publishChange } from '../../core/health/telemetry.js'
 import { SIZES } from '../../core/sizes.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { READ_CLOCK } from '../calls.js'
 import { type CheckedDue, dueTimeOf } from '../due.js'
 import { shortened } from '../handler/failures.js'
 import type { DueEntry } from '../state/due-queue.js'
 import { type Positioned, pendingAt } from '../state/key.js'
 import type { ConsumerState } from '../state/state.js'
+import { writerTime } from './writer-time.js'
 
 /** Adds an event to the timer queue. If it has no valid due time, this parks it instead, and returns the error. */
 export function scheduleTimer(
@@ -53,18 +53,6 @@ export class Timers {
     this.#limit = Math.max(Math.min(2 * concurrency, window), SIZES.dueTimers)
   }
 
-  /**
-   * Returns the time on the writer's clock. A connected process or a node asks for it, because its own clock may be
-   * wrong.
-   */
-  async writerTime(): Promise<number> {
-    const { access, info, writer, time } = this.#state.context
-    if (access.mode !== 'connected' && !info.isNode) return time.now()
-    const now = await writer.call(READ_CLOCK, undefined)
-    this.#state.clockOffset = now - time.now()
-    return now
-  }
-
   /** The timers that have left the queue, and are neither finished nor waiting for a retry. */
   get open(): DueEntry[] {
     return [...this.#loading, ...this.#state.schedule.openTimers]
@@ -92,7 +80,7 @@ export class Timers {
   async loadDue(): Promise<void> {
     const state = this.#state
     const { schedule, timers, waiting, lock } = state
-    const now = await this.writerTime()
+    const now = await writerTime(state)
     const entries = this.#loading
     await lock.run(() => timers.takeDue(now, entries, this.#limit - schedule.windowKeys.size))
     const positions = entries.map(([, position]) => position)

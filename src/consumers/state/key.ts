@@ -122,7 +122,7 @@ export class Key {
   events: HeldEvent[] = []
   /** When its next event was first delivered, for detecting slow handlers. A failure or a success resets it. */
   startedAt: number | undefined
-  /** Whether its handler has run for so long that it no longer counts towards `concurrency`. */
+  /** Whether its handler has run for so long that it no longer counts towards the default `concurrency`. */
   isSlow = false
   /** The due time, if the key is a timer that came from the timer queue. */
   timerDueAt: number | undefined

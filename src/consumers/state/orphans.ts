@@ -11,9 +11,9 @@ export async function removeOrphans(state: StateLog, prefix: string): Promise<vo
     const records = new Map<string, ReturnType<typeof read>>()
     const read = (consumer: string) => readRecord(state, consumer).catch(nullIfLost)
     const remove = async ({ name, value }: (typeof page)[number]): Promise<void> => {
-      // The name of a key begins with its consumer's. Those of pages and handovers have a NUL before that.
-      const [first = '', second = ''] = name.split('\0')
-      const consumer = first || second
+      // The name of a key begins with its consumer's. Those of other values have NULs before that.
+      const [first = '', second = '', third = ''] = name.split('\0')
+      const consumer = first || second || third
       if (!records.has(consumer)) records.set(consumer, read(consumer))
       const record = await records.get(consumer)
       if (record === null || (record && (!first || decodeKey(value, record.since)))) return

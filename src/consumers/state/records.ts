@@ -10,7 +10,7 @@ import type { StateLog } from '../../core/state/state-log.js'
 import { suggest } from '../../core/validate/suggestion.js'
 import type { Checkpoint, DeliveryDurability, WorkerInfo } from '../../types/index.js'
 import type { RunMarker } from '../handler/crashes.js'
-import type { EventSelection } from '../options.js'
+import type { EventSelection, SharedLimits } from '../options.js'
 import type { OutageRecord } from '../run/outage.js'
 import type { SavedQueue } from './due-queue.js'
 import type { KeyRecord, StoreWait } from './key.js'
@@ -40,7 +40,12 @@ export interface ConsumerRecord extends EventSelection, RunState {
   readonly waiting?: WaitingSummary | undefined
   readonly timers?: SavedQueue | undefined
   readonly outage?: OutageRecord | undefined
+  /** Present if the consumer has a rate limit. See `run/rate-limiter.ts`. */
+  readonly starts?: SavedStarts | undefined
 }
+
+/** How many attempts have started, or may have, by each of these times on the writer's clock. */
+export type SavedStarts = readonly (readonly [at: number, count: number])[]
 
 export interface NewestFailure {
   readonly key: string
@@ -75,7 +80,7 @@ export interface WaitingSummary {
     | undefined
 }
 
-export interface PullRecord {
+export interface PullRecord extends SharedLimits {
   readonly attempts: number
   readonly leaseMs: number
   /** Missing if a pull consumer was created without it. See `pullPolicyOf()`. */
@@ -92,7 +97,11 @@ export interface LeasingRecord {
     id: number,
     counted: number,
     worker?: string,
+    /** Set if the worker may not have started yet. It has the positions of the run's later events. */
+    later?: readonly number[],
   ])[]
+  /** With `globalConcurrency`, the other leases whose handlers may be running, each with the time until which it counts. */
+  readonly strays?: readonly (readonly [id: number, position: number, until: number])[] | undefined
   readonly workers?: readonly (readonly [id: string, info: WorkerInfo])[] | undefined
   /** No event after this position was ever leased. It is set only if the run closed normally. */
   readonly upTo?: number | undefined
@@ -152,6 +161,20 @@ export async function* listRecords(
 export const keyRecordName = (consumer: string, key: string): string => `${consumer}\0${key}`
 export const pageName = (consumer: string, page: string): string => `\0${consumer}\0${page}`
 export const handoverName = (consumer: string): string => `\0${consumer}`
+
+export const pauseName = (consumer: string): string => `\0\0${consumer}`
+
+/** Returns the consumer whose pause a value of the kind `waiting` is, if any. */
+export const consumerOfPause = (name: string): string | undefined =>
+  name.startsWith('\0\0') ? name.slice(2) : undefined
+
+export const encodePause = (pausedAt: number): Uint8Array => encodeRecord({ pausedAt })
+
+/** Returns when an operator paused a consumer. A pause that was lost to damage has ended. */
+export async function readPausedAt(state: StateLog, name: string): Promise<number | undefined> {
+  const bytes = await state.get('waiting', pauseName(name)).catch(nullIfLost)
+  return bytes ? (decodeRecord(bytes) as { pausedAt: number }).pausedAt : undefined
+}
 
 export const encodeKey = (record: KeyRecord, since: string): Uint8Array =>
   Buffer.from(stringifyJson({ ...record, since }))

@@ -110,8 +110,18 @@ export class Schedule {
       this.#doneAhead.delete((this.#window.shift() as HeldEvent).event.position)
   }
 
+  /** The number of running keys, including slow ones. */
+  get running(): number {
+    return this.#running + this.#slow
+  }
+
   get isRunning(): boolean {
-    return this.#running + this.#slow > 0
+    return this.running > 0
+  }
+
+  /** Whether a key with new events, a due timer or a released key may be ready to run. */
+  get mayHaveReady(): boolean {
+    return this.#released.length + this.#ready.length + this.#timers.length > 0
   }
 
   /** The keys that have events in the window, and due timers. Waiting keys are not included. */
@@ -304,7 +314,8 @@ export class Schedule {
 
   /**
    * Keeps slow keys from holding up the others. A key is slow if it started at or before `since`. It becomes a waiting
-   * key, so that the checkpoint can pass it. Its handler keeps running, but no longer counts towards `concurrency`.
+   * key, so that the checkpoint can pass it. Its handler keeps running, but no longer counts towards `limits.concurrency`. A
+   * limit that the program has set still applies, because the caller checks it against `running`.
    *
    * Returns the earliest start time among the keys that may need this later, or undefined if there are none.
    */

@@ -12,7 +12,13 @@ export const STORE_MEANINGS: Readonly<Record<string, string>> = {
   onProgress: 'progress',
   // Options of consumers.
   concurrency: 'parallelism parallel maxconcurrency workers',
+  globalConcurrency: 'totalconcurrency maxinflight maxackpending',
+  rateLimit: 'limiter rate ratelimiter throttle maxpersecond',
+  windowMs: 'duration durationms per perms period periodms interval intervalms',
   retryDelayMs: 'backoff delay delayms retrydelay',
   due: 'dueat runat startafter schedule timer',
   afterMs: 'after delay delayms offset offsetms',
+  // The durabilities that a client cannot ask for.
+  sync: 'always full true',
+  interval: 'everysec periodic normal',
 }

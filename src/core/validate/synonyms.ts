@@ -40,8 +40,6 @@ const MEANINGS: Readonly<Record<string, string>> = {
   // Values: expected versions, durabilities and orders.
   none: 'nostream emptystream notexists new off never async false',
   exists: 'streamexists',
-  sync: 'always full true',
-  interval: 'everysec periodic normal',
 }
 
 const KNOWN_WORDS = new Map<string, string[]>()

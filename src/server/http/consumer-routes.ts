@@ -4,6 +4,7 @@ import {
   deleteConsumer,
   listConsumers,
   listParked,
+  pauseOrResume,
   retryParked,
   showConsumer,
   skipParked,
@@ -102,6 +103,30 @@ export const CONSUMER_ROUTES: readonly Route[] = [
   },
   {
     method: 'POST',
+    path: '/consumers/{name}/pause',
+    right: 'admin',
+    id: 'pauseConsumer',
+    summary: 'Stops a consumer from starting events, until it is resumed',
+    parameters: [CONSUMER],
+    body: jsonBody(onlyOf({}), false),
+    answers: { 200: json('The consumer.', ref('Consumer')) },
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS, 409: 'The store is read-only.' },
+    answer: pauseOrResume('pause'),
+  },
+  {
+    method: 'POST',
+    path: '/consumers/{name}/resume',
+    right: 'admin',
+    id: 'resumeConsumer',
+    summary: 'Ends the pause of a consumer',
+    parameters: [CONSUMER],
+    body: jsonBody(onlyOf({}), false),
+    answers: { 200: json('The consumer.', ref('Consumer')) },
+    problems: { ...NO_CONSUMER, ...WRITE_PROBLEMS, 409: 'The store is read-only.' },
+    answer: pauseOrResume('resume'),
+  },
+  {
+    method: 'POST',
     path: '/consumers/{name}/acknowledge-missed',
     right: 'admin',
     id: 'acknowledgeMissed',
@@ -153,6 +178,14 @@ export const CONSUMER_ROUTES: readonly Route[] = [
         'attempts?': optional(
           { ...COUNT, minimum: 1 },
           'Attempts before an event is parked. Default: 10.',
+        ),
+        'globalConcurrency?': optional(
+          { ...COUNT, minimum: 1 },
+          'The most events that are leased at once. Default: no limit.',
+        ),
+        'rateLimit?': about(
+          { anyOf: [ref('RateLimit'), NULL] },
+          'Limits how often events are leased. Default: no limit.',
         ),
         'leaseMs?': optional(
           { ...COUNT, minimum: 1, maximum: 86_400_000 },

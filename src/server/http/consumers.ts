@@ -91,6 +91,12 @@ export async function skipParked(call: HttpCall): Promise<void> {
   exchange.json(200, { keys: 1, ...result })
 }
 
+export const pauseOrResume = (action: 'pause' | 'resume') => async (call: HttpCall) => {
+  await readObject(call.exchange, [])
+  await call.store.consumers[action](await nameOf(call))
+  await showConsumer(call)
+}
+
 export async function acknowledgeMissed(call: HttpCall): Promise<void> {
   const { lossMark } = await readObject(call.exchange, ['lossMark'])
   await call.store.consumers.acknowledgeMissed(await nameOf(call), lossMark as number)

@@ -133,7 +133,7 @@ export class Metrics {
       ),
       gauge(
         'consumer_paused',
-        '1 if nothing succeeds in a consumer.',
+        '1 if nothing succeeds in a consumer, or an operator has paused it.',
         ofConsumers((one) => one.paused),
       ),
       gauge(

@@ -267,6 +267,7 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
     'problem?': TEXT,
     running: FLAG,
     paused: FLAG,
+    'pausedAt?': about(TIME, 'Present while it is paused on request, rather than by an outage.'),
     workers: listOf(objectOf({ host: TEXT, pid: COUNT, failing: FLAG })),
     filters: listOf({ type: 'object' }),
     'due?': ref('Due'),
@@ -274,10 +275,16 @@ export const SCHEMAS: Readonly<Record<string, Schema>> = {
       order: TEXT,
       attempts: COUNT,
       leaseMs: COUNT,
+      'globalConcurrency?': COUNT,
+      'rateLimit?': ref('RateLimit'),
       'retryDelayMs?': listOf(COUNT),
       'durability?': TEXT,
       'metadata?': {},
     }),
+  }),
+  RateLimit: onlyOf({
+    max: about({ ...COUNT, minimum: 1 }, 'The most attempts in any window.'),
+    windowMs: about({ ...COUNT, minimum: 1 }, 'The length of the sliding window.'),
   }),
   Due: onlyOf({
     'at?': about(

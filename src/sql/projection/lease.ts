@@ -132,7 +132,7 @@ export class ProjectionLease {
   }
 
   async #answer({ to, given }: ConsumerRequest): Promise<OwnerReply> {
-    if (to === 'upTo' || !this.isHeld) return undefined
+    if (to === 'upTo' || to === 'readPause' || !this.isHeld) return undefined
     if (to === 'progress') return { value: this.#progress() }
     if (to === 'reveal')
       return { value: await revealed(dataKeys(this.#context.session), given as string[]) }
