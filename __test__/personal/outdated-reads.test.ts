@@ -22,7 +22,7 @@ const READS: Record<string, (store: Store) => Promise<unknown>> = {
 
 /** Keeps the writer's messages about the declaration from a store, until it looks for a newer one by itself. */
 function withholdMessages(store: Store): () => void {
-  const declarations = knownDeclarations(contextOf(store).session)
+  const declarations = knownDeclarations(contextOf(store, 'test').session)
   const refresh = declarations.refresh.bind(declarations)
   const set = declarations.setHistory.bind(declarations)
   const setHistory = vi.spyOn(declarations, 'setHistory').mockImplementation(() => {})
@@ -125,7 +125,7 @@ describe('a guest', () => {
   test('stores no append whose condition lacks the new name of a field', async () => {
     const stale = await changeBehindItsBack(shared, rename({ name: 'ada' }))
     const appending = stale.append(ADA, { unless: { match } })
-    knownDeclarations(contextOf(stale).session).refresh()
+    knownDeclarations(contextOf(stale, 'test').session).refresh()
     await expect(appending).rejects.toMatchObject({ code: 'ERR_ABORTED', written: false })
     await expect(stale.append(ADA, { unless: { match } })).rejects.toMatchObject({
       code: 'ERR_CONDITION_FAILED',
