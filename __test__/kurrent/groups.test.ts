@@ -35,6 +35,22 @@ function join(client: KurrentDBClient, stream: string, bufferSize = 10) {
   return { subscription, got, next, ...rest }
 }
 
+test('a paused group keeps its readers, and gets its events after the pause', async () => {
+  const { client, store } = await withClient()
+  await client.createPersistentSubscriptionToStream('s', 'g', settings())
+  await store.consumers.pause('$kurrent/s::g')
+  await client.appendToStream('s', events(1))
+  const { got, next } = join(client, 's')
+  await eventually(async () =>
+    expect((await client.getPersistentSubscriptionToStreamInfo('s', 'g')).connections).toHaveLength(
+      1,
+    ),
+  )
+  expect([await store.consumers.receive('$kurrent/s::g'), got]).toEqual([[], []])
+  await store.consumers.resume('$kurrent/s::g')
+  await next('0@s 0')
+})
+
 test('events are retried first, parked after the last retry, and replayed', async () => {
   allowWarnings('TETRALOG_HANDLER_FAILED')
   const { client, store } = await withClient()
