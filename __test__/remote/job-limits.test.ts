@@ -107,13 +107,14 @@ describe('a connected worker', () => {
     return { store, client: await connected(url, { token }) }
   }
 
-  test('makes few calls for many events of a key, and reads none that came with its lease', async () => {
+  test('makes few calls for many events of a key, and gets events with their leases', async () => {
     const { store, client } = await start()
     const worker = await client.consume('c', {}, () => {}, WORKER)
     const call = vi.spyOn(RpcClient.prototype, 'call')
     const names = () => call.mock.calls.map(([{ name }]) => name)
-    await worker.upTo(await store.append(eventsOf('a', 1)))
-    expect(names().filter((name) => name.startsWith('read'))).toEqual([])
+    for (let nth = 0; nth < 10; nth++) await worker.upTo(await store.append(eventsOf('a', 1)))
+    // The writer leaves out an event that it cannot read without waiting.
+    expect(names().filter((name) => name.startsWith('read')).length).toBeLessThan(10)
     await worker.upTo(await store.append(eventsOf('a', 2000)))
     expect(names().length).toBeLessThan(1000)
     call.mockRestore()

@@ -47,7 +47,7 @@ export const CONSUMERS: Part = {
     }),
     handle(RECEIVE, async (context, request, call) => {
       const received = await pullConsumers(context).receive(request, call.signal)
-      return received && request.wantsEvents ? withEvents(context, received) : received
+      return received && request.wantsEvents ? withEvents(context, request, received) : received
     }),
     handle(SETTLE, (context, request, call) => pullConsumers(context).settle(request, call.signal)),
   ],

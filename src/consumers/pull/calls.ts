@@ -91,8 +91,8 @@ export interface ReceiveReply extends PullStatus {
   readonly nodeLease?: string | undefined
   /** Whether the consumer has a limit for all workers together, so that they must say which handlers are running. */
   readonly isLimited: boolean
-  /** A batch with some or all of the events, for `wantsEvents`. */
-  readonly events?: Uint8Array | undefined
+  /** Batches with some or all of the events, for `wantsEvents`. */
+  readonly events?: readonly Uint8Array[] | undefined
 }
 
 /** Waits for events and leases them. Returns undefined if no run of the consumer could be reached during the wait. */

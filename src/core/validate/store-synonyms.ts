@@ -12,8 +12,9 @@ export const STORE_MEANINGS: Readonly<Record<string, string>> = {
   onProgress: 'progress',
   // Options of consumers.
   concurrency: 'parallelism parallel maxconcurrency workers',
-  globalConcurrency: 'totalconcurrency maxinflight maxackpending',
+  globalConcurrency: 'concurrency totalconcurrency maxinflight maxackpending',
   rateLimit: 'limiter rate ratelimiter throttle maxpersecond',
+  max: 'limit count',
   windowMs: 'duration durationms per perms period periodms interval intervalms',
   retryDelayMs: 'backoff delay delayms retrydelay',
   due: 'dueat runat startafter schedule timer',
