@@ -115,7 +115,7 @@ export async function noteOfStart(
   return { acknowledged: { mark: FIRST_MARK + losses, missed }, damagedAt, isOfStart: true }
 }
 
-/** Completes the note of a start with what only the writer knows. */
+/** Adds the expiries that have no note to the mark that a starting consumer acknowledges. Only the writer can count them. */
 export function withUnannounced({ addon }: Session, named: NamedNote): NamedNote {
   const { note } = named
   if (!('isOfStart' in note)) return named

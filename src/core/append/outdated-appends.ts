@@ -138,7 +138,7 @@ export class OutdatedAppends implements AppendTarget {
     this.#next.unstage()
   }
 
-  /** It is not kept, because its caller can pack it again, unless earlier appends have to be resent first. */
+  /** The caller packs an outdated append again, so it is not kept. Throws if earlier appends have to be resent first. */
   appendSync(submission: Uint8Array, outcome: Uint8Array): Uint8Array | null {
     if (this.#isHolding) throw wouldOvertake()
     if (this.#mark === 0) return this.#next.appendSync(submission, outcome)

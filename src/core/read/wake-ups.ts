@@ -91,7 +91,7 @@ export class AddonWakeUps implements WakeUps {
     if (this.#waiting.size === 0) {
       this.#upTo = upTo
       this.#timer = setInterval(() => this.#watch(), FOREVER_MS)
-      // The followers of a shared read still count while it runs.
+      // Followers whose shared read is running are not in `#waiting`, but still keep the process alive.
       if (this.#alive === 0) this.#timer.unref()
     }
     this.#waiting.set(waiter.id, waiter)

@@ -340,7 +340,7 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
     })
   }
 
-  /** Returns false, like the next method, if the follower has to read first. */
+  /** Like `#joinRead()`, it returns false if the follower has to read before it can wait. */
   #register(): boolean {
     const upTo = this.#session.wakeUps.wait(this, this.#request.spec(undefined))
     this.#advanceTo(upTo)
@@ -374,7 +374,7 @@ export class Follower<E extends EventType> implements Waiter, Sharer, FileHolder
       this.#checkpoint = position
   }
 
-  /** The engine may have searched events whose declaration is newer than the one that this process has heard of. */
+  /** Adopts the newest declaration first, because the engine may have searched events that were stored under it. */
   #areFiltersCurrent(): boolean {
     if (this.#stopWatching === undefined) return true
     this.#session.hook?.refresh()

@@ -100,8 +100,8 @@ export class KnownDeclarations {
   }
 
   /**
-   * The history as of every event that this process can read. The writer's message about a change may come later than
-   * such an event, unless both come over one connection.
+   * A history that is at least as new as every event that this process can read. `history` may be older, because the
+   * writer's message about a change can arrive after the first event under it.
    */
   get newest(): DeclarationHistory {
     const other = this.ofEngine?.()

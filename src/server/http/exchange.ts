@@ -60,7 +60,7 @@ export class HttpExchange {
   readonly #shared: HttpContext
   readonly #reservation: Reservation
   #abandoned: AbortController | undefined
-  /** End the waits for the request's body and for the client to read. They spare most requests a signal, which is slow to make. */
+  /** Callbacks that end the waits for the body and for a slow client. An `AbortSignal` would be slow to create for each request. */
   readonly #endWaits = new Set<() => void>()
   #share: Share | undefined
   #awaitsContinue: boolean
