@@ -143,3 +143,53 @@ test('a connected store refuses a read that began before it heard of the declara
   await encrypt(folder)
   await expect(events.next()).rejects.toThrow(REFUSED)
 })
+
+test.each([{ shared: true }, { readOnly: true }])(
+  'a server with %o sends no history that lacks an event with the new name of a field',
+  async (options) => {
+    const folder = temporaryFolder()
+    await (await openStore(folder, { shared: true })).append(ADA)
+    const stale = await openStore(folder, options)
+    const client = await Store.connect((await served({ store: stale })).url)
+    onTestFinished(() => client.close())
+    const allowRefresh = withholdMessages(stale)
+    await rename({ name: 'ada' })(folder)
+    // The server sends the events with its answer only if its engine has caught up, and the range is short.
+    expect(await stale.query({ fact }).count()).toBe(2)
+    allowRefresh()
+    expect(await client.load(counter, [match], { asOf: 1 })).toMatchObject({ state: 2 })
+  },
+)
+
+test('a load of the past ignores a later event that has the new name of a field', async () => {
+  const stale = await changeBehindItsBack({ readOnly: true }, rename({ name: 'ada' }))
+  expect(await stale.load(counter, [match], { asOf: 0 })).toMatchObject({ state: 0 })
+})
+
+test.each([
+  ['encrypted', encrypt],
+  ['renamed', rename({ name: 'ada' })],
+])('a command that is stored resolves, even if its field is then %s', async (_, change) => {
+  const folder = temporaryFolder()
+  await (await openStore(folder, { shared: true })).append({ entity: 'e', fact: 'other' })
+  const store = await openStore(folder, { shared: true })
+  const { queue } = contextOf(store, 'test')
+  const append = queue.append.bind(queue)
+  vi.spyOn(queue, 'append').mockImplementationOnce(async (...args) => {
+    const receipt = await append(...args)
+    const allowRefresh = withholdMessages(store)
+    await change(folder)
+    allowRefresh()
+    return receipt
+  })
+  expect(await store.execute(counter, [match], () => ADA)).toMatchObject({ state: 1 })
+})
+
+test('a refused load or deletion names its own argument', async () => {
+  const stale = await changeBehindItsBack({ shared: true }, encrypt)
+  const other = await changeBehindItsBack({ shared: true }, encrypt)
+  await expect(other.load(counter, [match])).rejects.toMatchObject({
+    argument: 'over.payload.handle',
+  })
+  await expect(stale.delete(match)).rejects.toMatchObject({ argument: 'match.payload.handle' })
+})

@@ -23,8 +23,15 @@ export interface PayloadHook {
 
   /** Undefined until a fact is declared as personal. */
   readonly filters: FilterRewriter | undefined
-  /** Returns the check of a read that happens once, with rewritten filters, unless they need none. */
-  confirmationOf(filters: readonly CheckedFilter[], window: Window): Confirmation | undefined
+  /**
+   * Returns a function that checks whether a read with these rewritten filters has missed events, or undefined if they
+   * test no payload. Followers use `watchFilters()` instead.
+   */
+  confirmationOf(
+    filters: readonly CheckedFilter[],
+    argument: string,
+    window: Window,
+  ): Confirmation | undefined
   /** Adopts a newer declaration without waiting for the writer's message. Returns whether there was one. */
   refresh(): boolean
   /**

@@ -146,7 +146,7 @@ async function hide(
   const positionOf = async (slot: Slot): Promise<number> => upTo ?? slot.position()
   const resolve = async (asOf: number | undefined) => {
     const window = { ...(asOf !== undefined && { asOf }), ...(signal && { signal }) }
-    await session.hook?.confirmationOf(filters, window)?.()
+    await session.hook?.confirmationOf(filters, 'match', window)?.()
     return withEntitiesOfIds(session, await withoutSearches(session, filters, window), window)
   }
   const remove = async (

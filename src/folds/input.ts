@@ -13,6 +13,7 @@ import {
   type TetralogError,
 } from '../core/errors/errors.js'
 import { stringifyJson } from '../core/loop/platform.js'
+import type { Confirmation } from '../core/payload-hook.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
 import { eventRequest } from '../core/read/event-request.js'
 import { admits } from '../core/read/patterns.js'
@@ -98,8 +99,10 @@ export interface FoldInput<E extends EventType> {
   readonly skipped?: SkippedEvents | undefined
   /** Set if the store has schemas. */
   readonly requiredFields?: RequiredFields | undefined
-  /** Creates a cursor that reads the input's events. */
-  cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>>
+  /** Creates a cursor over a range. It rejects if a newer declaration makes the filters miss events there. */
+  read(range: InputRange, bounds: Bounds): Cursor<RecordedEvent<E>>
+  /** Creates a cursor over a command's own events. Their append has already checked the filters. */
+  readOwn(spec: () => Uint8Array): Cursor<RecordedEvent<E>>
   rangeAfter(offset: number, bounds: Bounds): InputRange | Promise<InputRange>
   /** Encodes the read of a range for the engine. */
   specOf(range: InputRange, bounds: Bounds): Uint8Array
@@ -160,12 +163,33 @@ abstract class Input<E extends EventType> {
     return fieldChecks(this.context)
   }
 
-  cursor(spec: () => Uint8Array, signal?: AbortSignal): Cursor<RecordedEvent<E>> {
+  abstract specOf(range: InputRange, bounds: Bounds): Uint8Array
+
+  read(range: InputRange, bounds: Bounds): Cursor<RecordedEvent<E>> {
+    const { session } = this.context
+    const { asOf, signal } = bounds
+    const confirm =
+      this.filters &&
+      session.hook?.confirmationOf(session.withOtherNames(this.filters), 'over', {
+        after: range.after,
+        asOf,
+        signal,
+      })
+    return this.#cursor(() => this.specOf(range, bounds), signal, confirm)
+  }
+
+  readOwn(spec: () => Uint8Array): Cursor<RecordedEvent<E>> {
+    return this.#cursor(spec)
+  }
+
+  #cursor(
+    spec: () => Uint8Array,
+    signal?: AbortSignal,
+    confirm?: Confirmation,
+  ): Cursor<RecordedEvent<E>> {
     const window = { signal, decrypt: this.#decrypt }
     const { session } = this.context
     const select = this.filters && session.hook?.filters?.selectionFor(this.filters)
-    const confirm =
-      this.filters && session.hook?.confirmationOf(session.withOtherNames(this.filters), window)
     return new Cursor(eventRequest<E>(session, window, spec, select, confirm))
   }
 }

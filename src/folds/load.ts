@@ -265,7 +265,7 @@ function cursorOver<E extends EventType>(
   bounds: Bounds,
   first: Uint8Array | undefined,
 ): Cursor<RecordedEvent<E>> {
-  const cursor = input.cursor(() => input.specOf(range, bounds), bounds.signal)
+  const cursor = input.read(range, bounds)
   if (first === undefined) return cursor
   const batch = decodeEvents(first, session.source) as DecodedBatch<RecordedEvent<E>>
   if (batch.last) return cursor.beginWith(batch)

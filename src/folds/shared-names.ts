@@ -97,7 +97,7 @@ async function equalsReplay<S, E extends EventType>(
   if (last?.version !== version) return undefined
   const bounds = { asOf: last.position }
   const range = await input.rangeAfter(-1, bounds)
-  const cursor = input.cursor(() => input.specOf(range, bounds))
+  const cursor = input.read(range, bounds)
   const replay = await applyRead(fold, before, cursor, {
     hasPlaintext,
     ...(filters && { filters }),

@@ -75,9 +75,13 @@ export class PersonalHook implements PayloadHook {
     return this.#filters
   }
 
-  confirmationOf(filters: readonly CheckedFilter[], window: Window): Confirmation | undefined {
+  confirmationOf(
+    filters: readonly CheckedFilter[],
+    argument: string,
+    window: Window,
+  ): Confirmation | undefined {
     if (filters.every(({ payload }) => payload === undefined)) return undefined
-    return () => refuseIfEventsMissed(this.#session, this.declarations, filters, window)
+    return () => refuseIfEventsMissed(this.#session, this.declarations, filters, argument, window)
   }
 
   refresh(): boolean {

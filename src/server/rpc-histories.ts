@@ -107,6 +107,8 @@ async function answer(
   const finding = input.rangeAfter(after, bounds)
   const range = isThenable(finding) ? await finding : finding
   const batchBytes = buffer.addBatch(reads, input.specOf(range, bounds))
+  // The client assumes that the batch follows the declaration which it receives ahead of this answer.
+  if (input.filters !== undefined && context.session.hook?.refresh()) return null
   const isComplete =
     buffer.endsRead &&
     !(native.hasExpired && (await input.hiddenAfter(after, bounds, fold))) &&

@@ -105,7 +105,7 @@ export class LogQuery<E extends EventType = EventType>
       const filters = rewriter?.forQuery(stored) ?? stored
       const spec = (limit: number | undefined) => querySpec(filters, window, limit)
       const hook = this.#needsBlinding ? this.#session.hook : undefined
-      const confirm = hook?.confirmationOf(filters, window)
+      const confirm = hook?.confirmationOf(filters, 'filter', window)
       return eventRequest<E>(this.#session, window, spec, rewriter?.selectionFor(filters), confirm)
     } catch (error) {
       // Defer the error until the spec is packed, so that the read rejects instead of throwing synchronously.

@@ -208,7 +208,7 @@ async function readAndApply<S>(
   const { entity, facts, ownFilters } = input
   const { own } = append.basis
   const window = { from: receipt.position, asOf: receipt.lastPosition }
-  const cursor = input.cursor(() =>
+  const cursor = input.readOwn(() =>
     ownFilters ? context.session.specOf(ownFilters, window) : allSpec(window, undefined),
   )
   if (known) {

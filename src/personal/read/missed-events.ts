@@ -1,5 +1,6 @@
 // Makes sure that a read which tests a payload has missed no event. Its filters were rewritten for the declaration that
-// the process knew when the read began, and that of the events may be newer. See docs/internals/encryption.md.
+// the process knew when the read began, but events may have been stored under a newer one. See
+// docs/internals/encryption.md.
 
 import { declarationChanged } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
@@ -18,12 +19,13 @@ export function refuseIfEventsMissed(
   session: Session,
   declarations: KnownDeclarations,
   filters: readonly CheckedFilter[],
+  argument: string,
   window: Window,
 ): Promise<void> | undefined {
   declarations.refresh()
   const mixed: MixedField[] = []
-  const named = session.withOtherNames(filters)
-  const newer = declarations.personal?.blind(named, 'filter', mixed) ?? named
+  const named = session.withOtherNames(filters, argument)
+  const newer = declarations.personal?.blind(named, argument, mixed) ?? named
   const added = newer.filter((filter) => !filters.includes(filter))
   if (mixed.length + added.length === 0) return undefined
   return search(session, filters, added, mixed, window)

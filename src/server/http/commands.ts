@@ -83,7 +83,7 @@ export async function sendFoldEvents(call: HttpCall): Promise<void> {
       after: entity === undefined ? last.position : last.version,
       from: last.position + 1,
     }
-    const cursor = input.cursor(() => input.specOf({ ...range, ...rest }, bounds), bounds.signal)
+    const cursor = input.read({ ...range, ...rest }, bounds)
     try {
       let newest: RecordedEvent | undefined
       for (let events = await cursor.pull(); events !== undefined; events = await cursor.pull()) {
