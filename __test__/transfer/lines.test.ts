@@ -127,6 +127,10 @@ test('every form of a line has the bytes that JavaScript would write', async () 
     linesOf(events, (event) => writeLine(event.detach(), 'exact')),
     exact,
   )
+  for (const backwards of [false, true]) {
+    const stream = await store.stream('own/1', { backwards }).toArray()
+    expectLines(linesOf(stream, writeLine), linesOf(stream, oracle.writeLine))
+  }
   for (const { position } of events.slice(0, 50)) {
     const event = (await store.event(position)) as RecordedEvent
     expect(writeLine(event)).toBe(oracle.writeLine(event))

@@ -98,7 +98,7 @@ function pack(packer: Packer, { event, form }: Line): void {
     (changed === undefined ? 0 : LINE_FLAG.changed)
   bytes[at + LINE.payloadKind] = changed?.kind ?? batch.kind(row)
   bytes[at + LINE.tagCount] = tags.length
-  bytes.set(batch.previousLink(row), at + LINE.previousLink)
+  bytes.set(batch.previousLinkInBatch(row), at + LINE.previousLink)
   packer.at += LINE.bytes
   packer.lengthAndBytes(batch.record(row))
   packer.lengthAndText(batch.string(row, ROW.entity), 'entity')

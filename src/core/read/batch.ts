@@ -377,6 +377,22 @@ export class EventBatch {
     return new Uint8Array(links.buffer, links.byteOffset + at, LINK_BYTES)
   }
 
+  /**
+   * Like `previousLink()`, but takes the link from the row before if that is the entity's previous event, as in a stream.
+   * It is not for a program, which may have changed those bytes.
+   */
+  previousLinkInBatch(row: number): Bytes {
+    const before = row - ROW.bytes
+    const follows =
+      !this.#hasPreviousLinks &&
+      before >= this.#rowsAt &&
+      row < this.row(this.count) &&
+      this.view.getFloat64(before + ROW.version, true) + 1 ===
+        this.view.getFloat64(row + ROW.version, true) &&
+      this.string(before, ROW.entity) === this.string(row, ROW.entity)
+    return follows ? this.link(before) : this.previousLink(row)
+  }
+
   /** Fetches and caches the previous links of `count` rows, starting at `row`. */
   #fetchPreviousLinks(row: number, count: number): Bytes {
     const positions = new Float64Array(count)
