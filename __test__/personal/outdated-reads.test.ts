@@ -1,6 +1,6 @@
 // Calls of a process that has not yet heard of a change to the declaration: filters are right or refused.
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Store } from '../../index.js'
+import { type RecordedEvent, Store } from '../../index.js'
 import { knownDeclarations } from '../../src/personal/hook.js'
 import { contextOf } from '../../src/store.js'
 import { keys, memoryVault } from '../helpers/encryption.js'
@@ -75,6 +75,21 @@ describe.each([{ shared: true }, { readOnly: true }])('a store with %o', (option
       retryable: true,
     })
     expect(await stale.query(match).count()).toBe(1)
+  })
+
+  const handles = {
+    initial: () => '',
+    apply: (_: string, { payload }: RecordedEvent) => (payload as typeof match.payload).handle,
+  }
+  test.each<[string, (store: Store) => Promise<unknown>]>([
+    ['load', async (store) => (await store.load(handles, ADA.entity)).state],
+    ['stream', (store) => store.stream(ADA.entity).reduce(handles.apply, '')],
+    [
+      'latest',
+      async (store) => handles.apply('', (await store.latest(ADA.entity)) as RecordedEvent),
+    ],
+  ])('gives %s a renamed field under its former name', async (_, read) => {
+    expect(await read(await changeBehindItsBack(options, rename({ name: 'ada' })))).toBe('ada')
   })
 
   test('answers a read that has missed nothing', async () => {

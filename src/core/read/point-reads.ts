@@ -20,9 +20,14 @@ const WOULD_WAIT = -1
 /** An event, `undefined` if there is none, or `null` if the engine would have to wait. */
 type PointResult = RecordedEvent | undefined | null
 
+interface Reader {
+  noteRead(position: number): void
+}
+
 export class PointReads {
   readonly #store: number
   readonly #source: BatchSource
+  readonly #session: Reader
   #slab!: Buffer
   /** The slab as a batch. It has no table of rows, because each event is followed by its own row. */
   #events!: EventBatch
@@ -30,7 +35,8 @@ export class PointReads {
   #at!: number
 
   /** `store` is the handle of an open store. */
-  constructor(store: number, source: BatchSource) {
+  constructor(store: number, source: BatchSource, session: Reader) {
+    this.#session = session
     this.#store = store
     this.#source = source
     this.#renew(0)
@@ -85,6 +91,8 @@ export class PointReads {
   #take(row: number): PointResult {
     if (row <= 0) return row === 0 ? undefined : null
     this.#at = row + ROW.bytes
-    return eventAt(this.#events, row)
+    const event = eventAt(this.#events, row)
+    this.#session.noteRead(event.position)
+    return event
   }
 }

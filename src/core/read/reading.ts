@@ -286,6 +286,7 @@ export class Cursor<T> implements WaitingRead {
 
   #accept({ count, last, head }: DecodedBatch<T>): void {
     this.#head = head
+    this.#request.session.noteRead(head)
     this.#left = last ? 0 : this.#left - count
     if (this.#left > 0) this.#prefetch()
     else this.#endNative()

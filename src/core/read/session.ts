@@ -75,6 +75,8 @@ export class Session {
   #usedBytes = 0
   #points: PointReads | undefined
   #reads = 0
+  /** The highest position that `noteRead()` has received. */
+  #readUpTo = -1
 
   /** A remote engine must be passed together with its own `wakeUps`. */
   constructor(native: NativeStore, upcast?: Conversion, path?: string)
@@ -133,6 +135,16 @@ export class Session {
   useHook(hook: PayloadHook): void {
     this.hook = hook
     this.#decoding.envelopes = hook.envelopes
+  }
+
+  /**
+   * Call this before events up to a position are delivered. They may use a new name of a field, whose announcement this
+   * process has not received yet.
+   */
+  noteRead(position: number): void {
+    if (!(position > this.#readUpTo)) return
+    this.#readUpTo = position
+    this.hook?.refresh()
   }
 
   /** Translates a program's filters to filters on the stored payloads. Every call that takes filters begins with this, or with `toKeep()`. */
@@ -271,7 +283,7 @@ export class Session {
   /** The synchronous reader of single events. Throws ERR_CLOSED after close(). */
   get points(): PointReads {
     this.#countRead()
-    this.#points ??= new PointReads(this.addon.handle, this.source)
+    this.#points ??= new PointReads(this.addon.handle, this.source, this)
     return this.#points
   }
 

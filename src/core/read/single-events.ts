@@ -124,6 +124,7 @@ export function streamNow<E extends EventType>(
   try {
     const length = addon.readNow(streamSpec(entity, WHOLE, SHORT_STREAM), answer)
     const batch = length < 0 ? undefined : decodeEvents(session.copyInlineResult(length), source)
+    if (batch !== undefined) session.noteRead(batch.head)
     if (batch?.last && batch.count < SHORT_STREAM)
       return batch.items(0, batch.count) as RecordedEvent<E>[]
     if (!batch?.last) addon.begun().cancel()
