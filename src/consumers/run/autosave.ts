@@ -1,10 +1,22 @@
 // Decides when a running consumer saves: shortly after a change, or immediately if many changes have accumulated.
 
+import type { StoreContext } from '../../core/context.js'
+import { perStore } from '../../core/context.js'
 import { longWait, Task } from '../../core/loop/task.js'
 import type { RunParts } from './parts.js'
 
-/** The delay between a change and its save. It is longer in a cluster, where a save costs a sync on every node. */
+/** The longest delay between a change and its save. It is longer in a cluster, where a save costs a sync on every node. */
 const DELAY_MS = { plain: 100, node: 1000 } as const
+
+const nextSave = perStore(() => ({ at: Number.NEGATIVE_INFINITY }))
+
+/** All consumers of a store save at the same moment, so that they share one sync. The clock may have gone backwards. */
+function delayOfSave(context: StoreContext): number {
+  const [next, now] = [nextSave(context), context.time.now()]
+  const longest = context.info.isNode ? DELAY_MS.node : DELAY_MS.plain
+  if (next.at <= now || next.at > now + longest) next.at = now + longest
+  return next.at - now
+}
 
 export class Autosave {
   readonly #consumer: RunParts
@@ -37,7 +49,7 @@ export class Autosave {
       this.#isScheduled = false
       void this.#save()
     }
-    alarms.after(state.context.info.isNode ? DELAY_MS.node : DELAY_MS.plain, save, 'maintenance')
+    alarms.after(delayOfSave(state.context), save, 'maintenance')
   }
 
   async #save(): Promise<void> {
