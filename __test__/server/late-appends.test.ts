@@ -12,6 +12,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { gate, nodeOf } from '../cluster/nodes.js'
 import { keys, memoryVault } from '../helpers/encryption.js'
 import { memoryStore, openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
 import { bearer } from './servers.js'
 
 vi.setConfig({ testTimeout: 90_000 })
@@ -146,6 +147,8 @@ describe.each(Object.entries(MODES))('%s', (_, begin) => {
   })
 
   test('the append is rejected if the store cannot record what it hides', async () => {
+    // A node's own check of the new field may meet the refusal too.
+    allowWarnings('TASK_FAILING')
     const { old, deploy } = await begin()
     const key = holdLate()
     const refused = expect(old.append(late)).rejects.toMatchObject({ code: 'ERR_OVERLOADED' })

@@ -35,6 +35,7 @@ test('a rule that is removed while it is applied hides nothing more', async () =
     {
       native,
       addon: native,
+      path: 'store',
       health: new Health(),
       specOf: () => new Uint8Array(),
     } as unknown as Session,
@@ -81,6 +82,7 @@ test('a rule is applied each minute while files are compacted, however long that
     {
       native,
       addon: native,
+      path: 'store',
       health: new Health(),
       specOf: () => new Uint8Array(),
     } as unknown as Session,
