@@ -3,6 +3,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { manualTime, Store } from '../../index.js'
 import { RECEIVE, SETTLE, type SettlementEntry } from '../../src/consumers/pull/calls.js'
 import { selectionOf } from '../../src/consumers/pull/options.js'
+import { Pace } from '../../src/consumers/pull/pace.js'
 import { readRecord } from '../../src/consumers/state/records.js'
 import { embeddedContextOf, eventsOf } from '../helpers/stores.js'
 
@@ -107,3 +108,10 @@ test.each([{ globalConcurrency: 9 }, { rateLimit: { max: 9, windowMs: 1000 } }])
     expect(await (await start(limit)).receive()).toEqual(['0'])
   },
 )
+
+test('a worker leases no more ahead than the 2 MiB that may be delivered after a deletion', () => {
+  const pace = new Pace(1)
+  for (let nth = 0; nth < 2000; nth++) pace.handled(0.001, true)
+  pace.received(8192)
+  expect(pace.ahead?.events).toBe(256)
+})

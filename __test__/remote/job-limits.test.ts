@@ -122,11 +122,16 @@ describe('a connected worker', () => {
 
   test('gives back what it has leased ahead when a handler takes long', async () => {
     const { store, client } = await start()
-    const slow = gate()
-    const handle = ({ entity }: RecordedEvent) => (entity === 'job:0' ? slow.promise : undefined)
+    const [started, slow] = [gate(), gate()]
+    const handle = async ({ entity }: RecordedEvent) => {
+      if (entity !== 'job:0') return
+      started.resolve()
+      await slow.promise
+    }
     const worker = await client.consume('c', {}, handle, WORKER)
     await worker.upTo(await store.append(eventsOf('quick', 100)))
     await store.append(jobs(10))
+    await started.promise
     const others: number[] = []
     await eventually(async () => {
       for (const { attempt } of await store.consumers.receive('c')) others.push(attempt)

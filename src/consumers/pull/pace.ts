@@ -5,7 +5,8 @@ import type { Lookahead } from './calls.js'
 
 const AHEAD_MS = 20
 const MAX_EVENTS = 1024
-const MAX_BYTES = 4 << 20
+/** The manual promises that no more than this is delivered after its deletion. */
+const MAX_BYTES = 2 << 20
 /** The weight of the latest handler in the averages. */
 const WEIGHT = 1 / 16
 /** What a failure leaves of `#credit`. */
