@@ -3,6 +3,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type ConsumerOptions, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { RESET_CONSUMER } from '../../src/consumers/calls.js'
+import { PullRun } from '../../src/consumers/pull/pull-run.js'
 import { StateLog } from '../../src/core/state/state-log.js'
 import { copyOf, gate } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
@@ -117,7 +118,10 @@ describe.each(KINDS)('the concurrency of %s', (_, kind) => {
     await start()
     await time.advance(MINUTE)
     expect(held.started).toEqual([0])
-    expect((await store.problems()).map(({ code }) => code)).toContain('CONSUMER_FAILING')
+    // A worker without a free place makes no calls, so its consumer is idle after ten seconds.
+    const idle = vi.spyOn(PullRun.prototype, 'isInUse', 'get').mockReturnValue(false)
+    const problems = await store.problems().finally(() => idle.mockRestore())
+    expect(problems).toMatchObject([{ code: 'CONSUMER_FAILING' }])
     held.end(0)
     await time.advance(0)
     expect([held.started, await store.problems()]).toEqual([[0, 0], []])

@@ -58,7 +58,8 @@ export async function consumerProblems(
         error: saved.error && errors[nth],
       })
       const record = decodeConsumer(value)
-      const isStopped = !info.running && !isReadOnly && (await hasWork(info, record))
+      const isIdle = !info.running && !isReadOnly && !hasBlockedWorker(context, info.name)
+      const isStopped = isIdle && (await hasWork(info, record))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))
       if (record.isExternal)
         problems.push(
@@ -68,6 +69,15 @@ export async function consumerProblems(
   }
   return problems
 }
+
+/** A worker that cannot start any handler asks for no events, and reports that itself. A condition with a scope comes from an earlier check. */
+const hasBlockedWorker = ({ session }: StoreContext, consumer: string): boolean =>
+  session.health.conditions
+    .known()
+    .some(
+      ({ code, name, scope }) =>
+        code === 'CONSUMER_FAILING' && name === consumer && scope === undefined,
+    )
 
 /** Whether a consumer is known to have no work left, for example because it was closed at the end of the log. */
 async function isFinished(
