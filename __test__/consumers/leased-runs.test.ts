@@ -76,6 +76,15 @@ test('after an expiry, only a started event has used an attempt, and the run is 
   expect(await receive()).toEqual(['2'])
 })
 
+test('a renewal before a run starts does not blame its first event', async () => {
+  const { receive, settle, time } = await start({ attempts: 1 })
+  expect(await receive(2)).toEqual(['0 1 2'])
+  await settle('renew', 0)
+  await time.advance(LEASE_MS + 100)
+  await time.advance(100)
+  expect([await receive(), await receive()]).toEqual([['5 6'], ['0']])
+})
+
 test('a renewal for a later event blames no earlier one', async () => {
   const { receive, settle, time } = await start()
   await receive(4)

@@ -3,7 +3,9 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type ConsumerOptions, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { RESET_CONSUMER } from '../../src/consumers/calls.js'
+import { setPaused } from '../../src/consumers/pausing.js'
 import { PullRun } from '../../src/consumers/pull/pull-run.js'
+import type { Effect } from '../../src/core/calls/writer.js'
 import { StateLog } from '../../src/core/state/state-log.js'
 import { copyOf, gate } from '../cluster/nodes.js'
 import { rejectedArgument } from '../helpers/refusals.js'
@@ -303,4 +305,73 @@ test.each([
     () => store.consumers.create('c', {}, options),
   ])
     expect((await rejectedArgument(call, argument)).message).toMatch(message)
+})
+
+describe.each(KINDS)('an event that waits in %s', (_, kind) => {
+  const MAIL = { entity: 'ada', fact: 'mail', payload: { to: 'ada@example.org' } }
+  const REMOVALS: [string, (store: Store) => Promise<unknown>, unknown[]][] = [
+    ['deleted', (store) => store.delete('ada'), []],
+    ['redacted', (store) => store.redact('ada', { members: ['to'] }), [{}]],
+  ]
+
+  describe.each(['a pause', 'the rate limit'])('for %s', (reason) => {
+    test.each(REMOVALS)('is delivered as it is after being %s', async (_, remove, expected) => {
+      const { store, time } = await storeWith(1)
+      const seen: unknown[] = []
+      const rateLimit = reason === 'a pause' ? undefined : { max: 1, windowMs: MINUTE }
+      const handle = ({ fact, payload }: RecordedEvent) =>
+        void (fact === 'mail' && seen.push(payload))
+      const consumer = await store.consume('c', {}, handle, { ...kind, rateLimit })
+      await consumer.upTo()
+      if (reason === 'a pause') await store.consumers.pause('c')
+      await store.append(MAIL)
+      await time.advance(1000)
+      await remove(store)
+      await store.consumers.resume('c')
+      await time.advance(2 * MINUTE)
+      await consumer.upTo()
+      expect(seen).toEqual(expected)
+    })
+  })
+})
+
+test('a high globalConcurrency allows no more slow handlers than none', async () => {
+  const { store, time } = await storeWith(200)
+  const held = heldHandler()
+  const consumer = await store.consume('c', {}, held.handle, { ...QUIET, globalConcurrency: 100 })
+  for (let second = 0; second < 110; second++) await time.advance(1000)
+  expect(held.running()).toHaveLength(65)
+  await consumer.close({ timeoutMs: 0 })
+})
+
+test('a pause that races with the deletion of its consumer does not reach the next one', async () => {
+  const { store } = await storeWith(0)
+  await store.consumers.create('c', {}, { from: 'start' })
+  const context = embeddedContextOf(store)
+  const commit: Effect['commit'] = async (values) => {
+    await store.consumers.delete('c')
+    await context.state.commit(values, [])
+  }
+  await setPaused(context, { name: 'c', isPaused: true }, { commit } as Effect)
+  await store.consumers.create('c', {}, { from: 'start' })
+  expect((await store.consumers.get('c'))?.pausedAt).toBeUndefined()
+})
+
+test('handlers that use up globalConcurrency without a lease are listed', async () => {
+  const { store, time } = await storeWith(2)
+  const held = heldHandler()
+  const options = { from: 'start', distribute: true, globalConcurrency: 1, leaseMs: 3000 } as const
+  const first = await store.consume('c', {}, held.handle, options)
+  await eventually(() => expect(held.running()).toEqual([0]))
+  await first.close({ timeoutMs: 0 })
+  await store.consume('c', {}, () => {}, { ...options, concurrency: 8 })
+  await eventually(async () => {
+    await time.advance(500)
+    expect((await store.consumers.get('c'))?.problem).toMatch(/use up its globalConcurrency/)
+  })
+  held.end(0)
+  await eventually(async () => {
+    await time.advance(500)
+    expect(await store.problems()).toEqual([])
+  })
 })

@@ -39,7 +39,6 @@ import {
   pageName,
   pauseName,
   readKeys,
-  readPausedAt,
   readRecord,
   unknownConsumer,
 } from './state/records.js'
@@ -239,9 +238,10 @@ export function remove(context: WriterContext, name: string, effect: Effect): Pr
   return pullConsumers(context).whileStopped(name, async (tokens) => {
     if ((await readRecord(context.state, name).catch(nullIfLost)) === undefined) return false
     const removed = { value: undefined, dependsOn: -1 }
-    const values: NewValue[] = [{ kind: 'consumer', name, ...removed }]
-    if ((await readPausedAt(context.state, name)) !== undefined)
-      values.push({ kind: 'waiting', name: pauseName(name), ...removed })
+    const values: NewValue[] = [
+      { kind: 'consumer', name, ...removed },
+      { kind: 'waiting', name: pauseName(name), ...removed },
+    ]
     await effect.commit(values, true, tokens)
     await removeLeftovers(context, name, undefined)
     return true

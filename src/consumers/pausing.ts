@@ -16,6 +16,7 @@ import {
   knownRecord,
   pauseName,
   readPausedAt,
+  readRecord,
 } from './state/records.js'
 
 export async function setPaused(
@@ -33,6 +34,9 @@ export async function setPaused(
     ? encodePause((await readPausedAt(state, name)) ?? time.now())
     : undefined
   await effect.commit([{ kind: 'waiting', name: pauseName(name), value, dependsOn: -1 }])
+  // If the consumer was deleted meanwhile, the next one of that name must not start paused.
+  if ((await readRecord(state, name)) === undefined)
+    await state.set('waiting', pauseName(name), undefined, -1)
   await tellOwner(context, name)
 }
 

@@ -4,6 +4,7 @@
 import { isThenable } from '../../core/loop/thenable.js'
 import { resultBudget } from '../../core/loop/turn-budget.js'
 import { readEvents } from '../../core/read/by-position.js'
+import type { Session } from '../../core/read/session.js'
 import { syncStore } from '../../core/sync.js'
 import { impersonalSummary } from '../../personal/read/impersonal.js'
 import type { HandlerAttempt, KeyUse } from '../../personal/read/key-use.js'
@@ -25,6 +26,8 @@ import { RunningHandlers } from './running-handlers.js'
 /** How many slow events are remembered for `handOver()`. */
 const MAX_SLOW_EVENTS = 64
 
+const removalsIn = ({ native }: Session): number => native.deletionEpoch + native.expiries
+
 export class HandlerRunner implements DeliveryStrategy {
   readonly handlers: RunningHandlers
   /** A save for crash detection that is in progress. No event is delivered until it ends. */
@@ -41,6 +44,8 @@ export class HandlerRunner implements DeliveryStrategy {
   readonly #slowEvents: Checkpoint[] | undefined
   /** Events that the previous owner finished but could not save. They are not delivered again. */
   readonly #finished: Set<Checkpoint>
+  /** The number of deletions, redactions and expiries at the last look, and the end of the log when it last changed. */
+  #removals: { readonly count: number; readonly upTo: number }
   #waitsForTurn = false
   #isStopped = false
 
@@ -59,6 +64,7 @@ export class HandlerRunner implements DeliveryStrategy {
     this.handlers = new RunningHandlers(job.context, job.name)
     this.handlers.abandoned.onEnd = consumer.onChange
     this.#failures = new FailureReports(job)
+    this.#removals = { count: removalsIn(job.context.session), upTo: -1 }
   }
 
   keep(event: RecordedEvent): RecordedEvent {
@@ -149,8 +155,32 @@ export class HandlerRunner implements DeliveryStrategy {
     if (event === undefined) {
       // This is a waiting key whose events are not in memory.
       this.#job.context.time.during(this.#readBacklog(key).catch(this.#consumer.onFailure))
-      return
-    }
+    } else if (this.#mayBeOutdated(event))
+      this.#job.context.time.during(this.#readAgain(key, event).catch(this.#consumer.onFailure))
+    else this.#start(key, event)
+  }
+
+  /** Whether an event may have been deleted, redacted or expired while it waited for a pause or the rate limit. */
+  #mayBeOutdated({ position }: RecordedEvent): boolean {
+    if (!this.#consumer.gate.mayHaveHeld) return false
+    const { session } = this.#job.context
+    session.native.catchUpNow()
+    const count = removalsIn(session)
+    if (count !== this.#removals.count) this.#removals = { count, upTo: session.native.newest() }
+    return position <= this.#removals.upTo
+  }
+
+  async #readAgain(key: Key, { position }: RecordedEvent): Promise<void> {
+    const { state, onChange } = this.#consumer
+    const [event] = await this.read([position])
+    if (event === undefined && !this.#isStopped) await state.countIfExpired(position)
+    if (this.#isStopped) return
+    if (event === undefined) state.schedule.done(key)
+    else this.#start(key, event)
+    onChange()
+  }
+
+  #start(key: Key, event: RecordedEvent): void {
     const crashes = this.#crashes.countOf(event.position)
     const attemptsLeft = this.#job.options.attempts - (key.record?.counted ?? 0)
     const attempt = key.attempts + crashes + 1

@@ -79,6 +79,11 @@ export class LeaseDispatcher implements DeliveryStrategy {
     return this.#receivers.size + this.#leases.size > 0
   }
 
+  get problem(): string | undefined {
+    if (this.#leases.runningStrays < (this.#pull.globalConcurrency ?? Infinity)) return undefined
+    return `The consumer '${this.#consumer.state.name}' starts no handler, because handlers whose leases have ended are still running, and use up its globalConcurrency. If they hang, restart their processes, and pass their signal to the calls that they make.`
+  }
+
   get workers(): WorkerInfo[] {
     return this.#workers.infos.map(([, info]) => info)
   }
@@ -307,7 +312,10 @@ export class LeaseDispatcher implements DeliveryStrategy {
         if ((key.events.length > 0 && !mayBeHidden) || (await this.#load(key))) keys.push(key)
       }
     }
-    for (const key of postponed) state.schedule.release(key)
+    for (const key of postponed) {
+      gate.rate?.putBack(key)
+      state.schedule.release(key)
+    }
     return keys
   }
 

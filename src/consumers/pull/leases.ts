@@ -103,6 +103,11 @@ export class EventLeases {
     return this.#active.size + (this.#strays?.size ?? 0) + this.#toInherit.length
   }
 
+  /** How many handlers are known to be running without a lease. */
+  get runningStrays(): number {
+    return this.#strays?.running ?? 0
+  }
+
   /** Whether a worker may still start a handler for an event that it has leased. */
   get mayStart(): boolean {
     return this.#active
@@ -291,7 +296,8 @@ export class EventLeases {
         leaseId === undefined ||
         entry.anyLease ||
         this.#expiredIds(key).includes(leaseId)
-      if (!counts) return 'ignored'
+      // The holder of a run goes on with its later events, which nobody else may get meanwhile.
+      if (!counts || (!holdsLease && lease?.later?.length)) return 'ignored'
       if (lease === undefined) state.schedule.startOutOfTurn(key, { position })
       else this.#remove(lease)
       if (lease !== undefined && !holdsLease) this.#addStray(lease.id, position, lease.expiresAt)
@@ -417,7 +423,9 @@ export class EventLeases {
       else {
         this.#end(lease, [lease.id])
         if (lease.later?.length) this.#suspectUpTo.set(lease.key, lease.later[0] as number)
-        const cause = lease.isStarted ? 'event' : 'undelivered'
+        // In a run, the first event may have succeeded, and a later one have crashed the worker.
+        const isCertain = lease.isRunning || !lease.later?.length
+        const cause = lease.isStarted && isCertain ? 'event' : 'undelivered'
         const outcome = this.#consumer.retries.failed(lease.key, {
           cause,
           message: EXPIRED,

@@ -16,7 +16,10 @@ export function leasingAfterReset(
 
 export class Strays {
   /** By the id of the lease that they had. */
-  readonly #byId = new Map<number, { readonly position: number; readonly until: number }>()
+  readonly #byId = new Map<
+    number,
+    { readonly position: number; readonly until: number; readonly isRenewed: boolean }
+  >()
 
   constructor(saved: LeasingRecord['strays'] = []) {
     for (const [id, position, until] of saved) this.add(id, position, until)
@@ -30,8 +33,16 @@ export class Strays {
     return [...this.#byId].map(([id, { position, until }]) => [id, position, until])
   }
 
-  add(id: number, position: number, until: number): void {
-    this.#byId.set(id, { position, until })
+  /** How many of them a worker has confirmed. The others may have ended with their process. */
+  get running(): number {
+    return this.#byId
+      .values()
+      .filter(({ isRenewed }) => isRenewed)
+      .toArray().length
+  }
+
+  add(id: number, position: number, until: number, isRenewed = false): void {
+    this.#byId.set(id, { position, until, isRenewed })
   }
 
   /** Notes an entry whose lease is not active. A renewal shows that its handler runs, and any other that it has ended. */
@@ -39,7 +50,7 @@ export class Strays {
     if (leaseId === undefined) {
       for (const [id, stray] of this.#byId) if (stray.position === position) this.#byId.delete(id)
     } else if (action !== 'renew') this.#byId.delete(leaseId)
-    else if (isRunning || this.#byId.has(leaseId)) this.add(leaseId, position, until)
+    else if (isRunning || this.#byId.has(leaseId)) this.add(leaseId, position, until, true)
   }
 
   /** Forgets those that have not been heard of for a lease's time. Returns when the next one expires. */

@@ -123,7 +123,12 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
   }
 
   problem(): string | undefined {
-    return this.#autosave.problem ?? this.#reader.problem ?? this.delivery.problem
+    return (
+      this.#autosave.problem ??
+      this.#reader.problem ??
+      this.delivery.problem ??
+      this.gate.rate?.problem
+    )
   }
 
   get live(): boolean {

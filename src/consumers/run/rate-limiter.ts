@@ -4,6 +4,7 @@
 // save before each would be slow. So the limiter saves a *reservation*: a number of starts, and the time by which they will
 // have happened. A run that finds one counts it as used at that time.
 
+import { messageOf } from '../../core/errors/describe.js'
 import type { RateLimit } from '../../types/index.js'
 import type { Key } from '../state/key.js'
 import type { SavedStarts } from '../state/records.js'
@@ -20,6 +21,8 @@ const RETRY_MS = 100
 export class RateLimiter {
   /** The save of a reservation that is under way. It never rejects. */
   reserving: Promise<void> | undefined
+  /** Set while reservations cannot be saved. */
+  problem: string | undefined
   readonly #consumer: RunParts
   readonly #limit: RateLimit
   readonly #wakeBy: (time: number) => void
@@ -62,6 +65,11 @@ export class RateLimiter {
   took(key: Key): void {
     this.#taken.add(key)
     this.#reserved.left--
+  }
+
+  /** Undoes `took()`. Otherwise each look at a key that has to wait would cost a new reservation. */
+  putBack(key: Key): void {
+    if (this.#taken.delete(key)) this.#reserved.left++
   }
 
   /** Call this when a key's attempt starts, or as soon as possible afterwards. Further calls do nothing. */
@@ -113,11 +121,13 @@ export class RateLimiter {
     this.#reserved = { size, left: size, until: now + this.#reservedMs }
     const onSaved = (): void => {
       const { least, most } = RESERVED_MS
+      this.problem = undefined
       this.#reservedMs = Math.min(Math.max(4 * (alarms.now() - now), least), most)
     }
     const onError = (error: unknown): void => {
       this.#reserved = { size: 0, left: 0, until: 0 }
       this.#hasFailed = true
+      this.problem = `The consumer '${state.name}' starts no event, because it cannot save the state of its rate limit. It keeps trying: ${messageOf(error)}`
       if ((error as { retryable?: boolean }).retryable !== true) onFailure(error)
       alarms.after(RETRY_MS, () => {
         this.#hasFailed = false

@@ -11,6 +11,8 @@ import { RateLimiter } from './rate-limiter.js'
 export class StartGate {
   /** Whether an operator has paused the consumer. */
   isPaused: boolean
+  /** Whether events may have waited here for any length of time, so that their copies in memory can be outdated. */
+  mayHaveHeld: boolean
   readonly rate: RateLimiter | undefined
   readonly #consumer: RunParts
   /** Keeps an older value from replacing a newer one. */
@@ -19,6 +21,7 @@ export class StartGate {
   constructor(consumer: RunParts, rateLimit: RateLimit | undefined, isPaused: boolean) {
     this.#consumer = consumer
     this.isPaused = isPaused
+    this.mayHaveHeld = isPaused || rateLimit !== undefined
     this.rate = rateLimit && new RateLimiter(consumer, rateLimit)
   }
 
@@ -38,6 +41,7 @@ export class StartGate {
     const { context, name } = this.#consumer.state
     return this.#reading.run(async () => {
       this.isPaused = (await readPausedAt(context.state, name)) !== undefined
+      this.mayHaveHeld ||= this.isPaused
     })
   }
 }

@@ -102,8 +102,9 @@ export async function prepare(
     await writer.call(SAVE_CONSUMER, { ...saved, name, holding: owner.holding })
   }
   const { window, slow } = LIMITS[pull ? 'pull' : 'handler']
-  // With a limit of the program's own, the number of slow handlers needs no other.
-  const limits = { concurrency, window, slow: options.maxHandlers < Infinity ? Infinity : slow }
+  // If slow handlers count towards `concurrency`, their number needs no other limit.
+  const isStrict = options.maxHandlers < Infinity && options.maxHandlers <= concurrency
+  const limits = { concurrency, window, slow: isStrict ? Infinity : slow }
   const losses = lossNotes(context, name, since)
   const state = new ConsumerState({ context, name, stored, record, limits, write, losses })
   if (options.rateLimit) await writerTime(state)
