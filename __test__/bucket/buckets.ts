@@ -8,6 +8,7 @@ import { openBucket } from '../../src/bucket/backends/open.js'
 import { checkLocation } from '../../src/bucket/location.js'
 import { rejected } from '../helpers/refusals.js'
 import { temporaryFolder } from '../helpers/stores.js'
+import type { Seaweed } from './seaweed.js'
 
 export async function bucketAt(
   url: string | URL,
@@ -57,3 +58,11 @@ export const everyCall = (bucket: Bucket, signal?: AbortSignal): (() => Promise<
   () => bucket.list('leases/', signal),
   () => bucket.delete('leases/1', signal),
 ]
+
+/** Makes the lease of a killed process old, which spares the next one 90 seconds. */
+export async function expireLease(s3: Seaweed, prefix: string): Promise<void> {
+  const bucket = await bucketAt(s3.url({ prefix }), s3.credentials)
+  const key = (await bucket.list('leases/')).at(-1) as string
+  const lease = JSON.parse(String(await bucket.get(key, Infinity)))
+  await bucket.put(key, Buffer.from(JSON.stringify({ ...lease, serverAt: 0 })))
+}

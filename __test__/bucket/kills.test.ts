@@ -15,7 +15,7 @@ import { SCALE, SEED } from '../helpers/seeded.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
 import { warningsOf } from '../helpers/warnings.js'
-import { bucketAt, failsAs } from './buckets.js'
+import { expireLease, failsAs } from './buckets.js'
 import { hasSeaweed, startSeaweed } from './seaweed.js'
 
 const PROGRAM = fileURLToPath(new URL('machine.mjs', import.meta.url))
@@ -28,14 +28,6 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
     s3 = await startSeaweed()
     return s3.stop
   }, 90_000)
-
-  /** Makes the lease of a killed process old, which spares the next one 90 seconds. */
-  async function expireLease(prefix: string): Promise<void> {
-    const bucket = await bucketAt(s3.url({ prefix }), s3.credentials)
-    const key = (await bucket.list('leases/')).at(-1) as string
-    const lease = JSON.parse(String(await bucket.get(key, Infinity)))
-    await bucket.put(key, Buffer.from(JSON.stringify({ ...lease, serverAt: 0 })))
-  }
 
   async function loseMachines(kills: number, expires: boolean): Promise<void> {
     const [below, prefix] = [randomNumbers(SEED), `kills-${kills}-${expires}`]
@@ -74,7 +66,7 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
       expect((await exited)[1]).toBe('SIGKILL')
       await trouble
       rmSync(directory, { recursive: true })
-      if (expires) await expireLease(prefix)
+      if (expires) await expireLease(s3, prefix)
     }
   }
 
@@ -118,7 +110,7 @@ describe.skipIf(!hasSeaweed)('a store with an S3 bucket (needs weed)', () => {
             void setTimeout(below(50)).then(() => child.kill('SIGKILL'))
         }
         expect(await exited).toEqual(losses > 0 ? [null, 'SIGKILL'] : [0, null])
-        await expireLease('billing')
+        await expireLease(s3, 'billing')
       }
       const store = await openStore(directory, { readOnly: true })
       const invoices = (await store.query({ fact: 'issued' }).toArray())
