@@ -11,7 +11,8 @@ import { blocks } from '../server/documented.js'
 vi.setConfig({ testTimeout: 90_000 })
 
 const PROGRAM = fileURLToPath(new URL('careless.mjs', import.meta.url))
-const [KYSELY, DRIZZLE] = blocks('guides/sql.md', 'js').match(/^const adapter = \{.*?^\}/gms) ?? []
+const [KYSELY, DRIZZLE] =
+  blocks('guides/query-builders.md', 'js').match(/^const adapter = \{.*?^\}/gms) ?? []
 
 const applied = { rows: '0,1,2', failures: 0, stops: 0 }
 const retried = { ...applied, failures: 1 }

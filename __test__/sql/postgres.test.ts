@@ -79,7 +79,7 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
   })
 
   test("the manual's first program prints its row", async () => {
-    const [program = ''] = blocks('guides/sql.md', 'js').split(/^(?=import \{ Kysely)/m)
+    const [program = ''] = blocks('guides/sql.md', 'js').split(/^(?=const sales = )/m)
     const source = program.replace(/^import \{ Store.*/m, '').replace("'./shop'", 'process.argv[1]')
     const ended = await run(source, [temporaryFolder()], [], 60_000, {
       DATABASE_URL: postgres.connectionString,
@@ -317,7 +317,9 @@ describe.runIf(hasPostgres)('PostgreSQL', { timeout: 90_000 }, () => {
     "the manual's adapter for Kysely commits and rolls back (needs __test__/tools)",
     async () => {
       const { Kysely, PostgresDialect, sql } = await import(toolModule('kysely'))
-      const source = /^const adapter = \{.*?^\}/ms.exec(blocks('guides/sql.md', 'js'))?.[0]
+      const source = /^const adapter = \{.*?^\}/ms.exec(
+        blocks('guides/query-builders.md', 'js'),
+      )?.[0]
       const db = new Kysely({ dialect: new PostgresDialect({ pool: poolOf() }) })
       const adapter = new Function('db', 'sql', `${source}; return adapter`)(db, sql)
       const store = await memoryStore()
