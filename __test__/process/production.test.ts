@@ -197,7 +197,8 @@ test.runIf(hasSeaweed && hasCurl)(
   async () => {
     const s3 = await seaweed
     const reader = await follow('operating/deployment.md', {
-      BUCKET: 's3://tests/shop',
+      STORE_BUCKET: 's3://tests/shop',
+      VAULT_BUCKET: 's3://tests/shop-vault',
       AWS_ENDPOINT_URL: s3.endpoint,
       AWS_REGION: 'eu-west-1',
       AWS_ACCESS_KEY_ID: s3.credentials.accessKeyId,
