@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync }
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { type Journal, Store } from '../../index.js'
+import { generateKey, type Journal, Store } from '../../index.js'
 import { hasPostgres, type Postgres, startPostgres } from '../helpers/journal-servers.js'
 import { temporaryFolder } from '../helpers/stores.js'
 import { shrinkTimeouts } from '../helpers/timeouts.js'
@@ -70,6 +70,37 @@ describe.runIf(hasPostgres)('a directory', () => {
       expect(await entitiesOf(back)).toEqual(['a', 'b', 'c'])
       expect(hiddenIn(folder)).toEqual([])
       expect(await back.problems()).toEqual([])
+    })
+
+  for (const shared of [false, true])
+    test(`whose default vault alone has lost entries fails its health check, shared: ${shared}`, async () => {
+      allowWarnings('VAULT_FAILING')
+      const home = new Home(await postgres.database())
+      const personal = { noted: { subject: 'entity' } } as const
+      const encryption = { keys: generateKey(), personal }
+      const options = { folder: temporaryFolder(), shared, encryption }
+      const node = await home.open(options)
+      await node.append(event('a'))
+      const last = await home.last('shop/vault')
+      // The entry that is lost is a heartbeat.
+      await expect.poll(() => home.last('shop/vault'), WAIT).toBeGreaterThan(last)
+      await home.database.pool.query(
+        `LOCK tetralog_journal; DELETE FROM tetralog_journal WHERE name = 'shop/vault' AND n > ${last}`,
+      )
+      await expect
+        .poll(() => problemOf(node), WAIT)
+        .toEqual({ reason: 'shortened', message: expect.stringMatching(/^In the vault: /) })
+      expect(await codesOf(node)).not.toContain('JOURNAL_FAILING')
+      // The server of a shared directory knows only what the writer does.
+      if (!shared) {
+        const { url } = await node.serve({ port: 0 })
+        expect((await fetch(`${url}/health/ready`)).status).toBe(503)
+      }
+      await node.close()
+
+      const restarted = await home.open(options)
+      await restarted.append(event('b'))
+      expect(await problemOf(restarted)).toBeUndefined()
     })
 
   test('finishes the interrupted removal of a former copy', async () => {

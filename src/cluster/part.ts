@@ -11,6 +11,7 @@ import { DEFAULT_VAULT, FORWARD, NOTE_DEFAULT_VAULT, REMOVE_NODE } from './calls
 import { type Cluster, damagedNode, ownCluster } from './cluster.js'
 import { notCurrent } from './errors.js'
 import { CALL_ROLL, CATCH_UP, CLUSTER_STATS, NOTE_BACKUP, SAVED_INDEX } from './interface/calls.js'
+import { withVaultProblem } from './interface/default-vault.js'
 import { answerForwarded, FORWARD_PULL } from './pull-forwarder.js'
 import { removeNodeHere } from './removal.js'
 
@@ -29,7 +30,9 @@ export const CLUSTER: Part = {
       if (problem) throw notCurrent(new Error(problem.message))
       return node?.catchUpToRead()
     }),
-    handle(CLUSTER_STATS, async (context) => ownCluster(context)?.stats() ?? damagedNode(context)),
+    handle(CLUSTER_STATS, (context) =>
+      withVaultProblem(context, ownCluster(context)?.stats() ?? damagedNode(context)),
+    ),
     handle(SAVED_INDEX, async (context) => ownCluster(context)?.savedIndex),
     handle(NOTE_BACKUP, (context, appliedIndex) =>
       requireCluster(context).noteBackup(appliedIndex),

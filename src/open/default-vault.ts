@@ -4,6 +4,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { DEFAULT_VAULT, NOTE_DEFAULT_VAULT } from '../cluster/calls.js'
+import { defaultVault } from '../cluster/interface/default-vault.js'
 import { homeOf } from '../cluster/interface/journal-home.js'
 import { Members } from '../cluster/members.js'
 import { closeStore } from '../core/close.js'
@@ -142,9 +143,6 @@ export async function backUpWithVault(
   })
   return withVault ?? (await backUp(store, target, options))
 }
-
-/** The vault, if the store has opened one for itself. */
-export const defaultVault = perStore<StoreContext>()
 
 /** Opens the default vault in the journal's database, for a node that has no keys. */
 export const vaultOpener = perStore<() => Promise<StoreContext>>()

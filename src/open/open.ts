@@ -7,6 +7,7 @@
 
 import { journalError, missingStore } from '../cluster/errors.js'
 import { CLUSTER_STATS } from '../cluster/interface/calls.js'
+import { defaultVault } from '../cluster/interface/default-vault.js'
 import { homeOf } from '../cluster/interface/journal-home.js'
 import type { NodeSettings } from '../cluster/interface/node-settings.js'
 import { isTemporaryCopy } from '../cluster/interface/node-settings.js'
@@ -18,7 +19,6 @@ import { directoryOf } from '../files/directory.js'
 import { openWithKeys } from '../integrity/protect.js'
 import type { StoreOptions } from '../types/index.js'
 import {
-  defaultVault,
   followsDefaultVault,
   needsDefaultVault,
   noteVault,

@@ -3,6 +3,7 @@
 import type { UploadStats } from '../bucket/store/interface.js'
 import { bucketBackup, sharedBucketUrl } from '../bucket/store/interface.js'
 import { CLUSTER_STATS } from '../cluster/interface/calls.js'
+import { withVaultProblem } from '../cluster/interface/default-vault.js'
 import type { StoreContext } from '../core/context.js'
 import { fromNative } from '../core/errors/errors.js'
 import { dateNow, parseJson } from '../core/loop/platform.js'
@@ -22,7 +23,9 @@ export async function readStats(context: StoreContext): Promise<StoreStats> {
         : bucket && { bucket: bucket.stats() },
     ])
     const stats = parseJson(text) as StoreStats
-    const cluster = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
+    const ofNode = info.isNode ? await writer.call(CLUSTER_STATS, undefined) : undefined
+    // The writer of a shared directory has not opened the vault.
+    const cluster = await withVaultProblem(context, ofNode)
     const { bucket: ofUploader, ...rest } = ofWriter ?? {}
     const uploads = uploadStatsOf(context, ofUploader)
     return {

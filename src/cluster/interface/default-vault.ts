@@ -1,0 +1,23 @@
+// The vault that a store opens for itself (`open/default-vault.ts`). The program cannot reach it, so it counts as a part of the node.
+
+import { perStore, type StoreContext } from '../../core/context.js'
+import type { ClusterStats } from '../../types/index.js'
+import { CLUSTER_STATS } from './calls.js'
+
+/** The vault, if the store has opened one for itself. */
+export const defaultVault = perStore<StoreContext>()
+
+/**
+ * Adds a problem of the default vault that does not end by itself. A failover can lose entries of the vault's journal
+ * alone, and a health check must then restart the node too.
+ */
+export async function withVaultProblem(
+  store: StoreContext,
+  stats: ClusterStats | undefined,
+): Promise<ClusterStats | undefined> {
+  const vault = defaultVault(store)
+  if (stats === undefined || stats.problem !== undefined || !vault?.info.isNode) return stats
+  const { problem } = (await vault.writer.call(CLUSTER_STATS, undefined)) ?? {}
+  if (problem === undefined || problem.reason === 'away') return stats
+  return { ...stats, problem: { ...problem, message: `In the vault: ${problem.message}` } }
+}
