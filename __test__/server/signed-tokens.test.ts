@@ -131,6 +131,8 @@ describe('with a secret', () => {
       [claiming({ right: 'read', all: 'false' }), 'tetralog.all must'],
       [claiming({ right: 'read', all: true, entity: 'a' }), 'cannot be combined'],
       [claiming({ right: 'read', entity: { prefix: undefined } }), 'tetralog.entity'],
+      [claiming({ right: 'read', entity: { prefix: '' } }), 'empty prefix'],
+      [claiming({ right: 'read', scope: ['a', { prefix: '' }] }), 'empty prefix'],
       [signed({ tetralog: { right: 'read' }, entity: 'a' }), 'has no pattern'],
       [claimless({ right: 'read', entity: 'a' }), 'not a known claim'],
       [claimless({ Tetralog: { right: 'read' } }), 'not a known claim'],

@@ -116,6 +116,12 @@ export function checkClaim(value: unknown, name = CLAIM): Claim {
       "is needed to append: with a scope alone, the token could write into another tenant's stream",
     )
   }
+  for (const [member, patterns] of Object.entries({ entity, scope }))
+    if ([patterns].flat().some((one) => isRecord(one) && (one as Claims).prefix === ''))
+      throw invalidArgument(
+        `${name}.${member}`,
+        "has an empty prefix, which would match every tenant: its issuer must fill in the value, or write '*'",
+      )
   const restriction = new Restriction({
     ...(entity !== undefined && { entity: checkPatterns(entity, `${name}.entity`) }),
     ...(scope !== undefined && { scope: checkScopePatterns(scope, `${name}.scope`) }),
