@@ -34,7 +34,7 @@ export interface Meta {
    * It resolves when the value is on disk, together with every event that was visible at the call, whatever the store's
    * durability. A saved checkpoint therefore never points beyond the log.
    *
-   * @param name A name of any length.
+   * @param name A name of up to 64 KiB.
    * @param value A JSON value of up to 48 MiB. It is copied before the call returns.
    * @throws {TetralogError} `ERR_INVALID_ARGUMENT`, `ERR_LIMIT_EXCEEDED`, `ERR_READ_ONLY`, `ERR_DISK_FULL`, `ERR_IO` or
    *   `ERR_CLOSED`.

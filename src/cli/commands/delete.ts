@@ -31,8 +31,7 @@ export const deleteCommand = command({
   ],
   notes: `At least one filter is required. Without --yes, the command only counts the matching events.
 
-Deleted events are hidden from every reader, but stay in the files until 'tetralog compact'. A
-running projection keeps the state that it derived from them until then too.`,
+Deleted events are hidden from every reader, but stay in the files until 'tetralog compact'.`,
   manual: ['docs/concepts/deletion.md', 'docs/guides/erase-a-person.md'],
   run: (call) =>
     runDeletionCommand(call, {
