@@ -66,6 +66,25 @@ describe.runIf(hasPostgres)('a store in PostgreSQL', () => {
     expect(await later.problems()).toEqual([])
   })
 
+  test('is not created if the option encryption is refused', async () => {
+    const home = await newHome()
+    const key = generateKey()
+    for (const [encryption, argument] of [
+      [{ keys: { env: 'TETRALOG_TEST_UNSET' } }, 'keys'],
+      [{ keys: 'too short' }, 'keys'],
+      [{ keys: key, personal: { registered: {} } }, 'personal'],
+    ] as const) {
+      expect(await failureOf(home.open({ encryption } as never))).toMatchObject({
+        code: 'ERR_INVALID_ARGUMENT',
+        argument: expect.stringContaining(`options.encryption.${argument}`),
+      })
+      expect(await failureOf(home.open({ create: false }))).toMatchObject({ reason: 'missing' })
+    }
+    let calls = 0
+    await home.open({ encryption: { keys: () => (calls++ === 0 ? key : '') } })
+    expect(calls).toBe(1)
+  })
+
   test('is whole in the database once an existing directory has opened', async () => {
     const [home, folder] = [await newHome(), temporaryFolder()]
     const alone = await Store.open(folder)

@@ -66,18 +66,7 @@ export function openEncrypting<O extends EncryptingOptions>(
   if (options.encryption === undefined) return open(options)
   const { encryption, ...others } = options
   const opening = async (): Promise<StoreContext> => {
-    const {
-      personal,
-      clear,
-      vaultIsBackedUp = false,
-    } = (isRecord(encryption) ? encryption : {}) as Fields<(typeof KEYS)[number]>
-    const declared =
-      personal === undefined
-        ? new Map()
-        : checkOwnDeclarations(personal, `${ARGUMENT}.personal`, options.upcast?.renames)
-    const clearFacts = checkClearFacts(clear, `${ARGUMENT}.clear`, declared)
-    const isBackedUp = boolean(vaultIsBackedUp, `${ARGUMENT}.vaultIsBackedUp`)
-    refuseUnknownFacts(declared, options.schemas)
+    const { declared, clearFacts, isBackedUp } = checkDeclarations(options)
     const vault = await unlessAborted(
       vaultOf(encryption, path, contextOf, ARGUMENT),
       options.signal,
@@ -100,13 +89,7 @@ export function openEncrypting<O extends EncryptingOptions>(
     store.shutdown.onClosed = channel?.close
     try {
       checkVault(survivalOf(store), !store.info.readOnly && !store.access.hasReadToken)
-      const attaching = attachVault(
-        store,
-        vault,
-        personal === undefined ? undefined : declared,
-        clearFacts,
-      )
-      await unlessAborted(attaching, options.signal)
+      await unlessAborted(attachVault(store, vault, declared, clearFacts), options.signal)
       return store
     } catch (error) {
       await closeStore(store).catch(() => {})
@@ -114,6 +97,37 @@ export function openEncrypting<O extends EncryptingOptions>(
     }
   }
   return opening()
+}
+
+/** `declared` is undefined if the program has no option `personal`. */
+function checkDeclarations({ encryption, upcast, schemas }: EncryptingOptions) {
+  const {
+    personal,
+    clear,
+    vaultIsBackedUp = false,
+  } = (isRecord(encryption) ? encryption : {}) as Fields<(typeof KEYS)[number]>
+  const declared =
+    personal === undefined
+      ? undefined
+      : checkOwnDeclarations(personal, `${ARGUMENT}.personal`, upcast?.renames)
+  const clearFacts = checkClearFacts(clear, `${ARGUMENT}.clear`, declared ?? new Map())
+  const isBackedUp = boolean(vaultIsBackedUp, `${ARGUMENT}.vaultIsBackedUp`)
+  if (declared !== undefined) refuseUnknownFacts(declared, schemas)
+  return { declared, clearFacts, isBackedUp }
+}
+
+/**
+ * Checks whatever needs no vault, for a store that is opened before its vault, so that a mistake creates no store.
+ * Returns the option `encryption` with the text of its keys, which are thus read only once.
+ */
+export async function checkBeforeVault(path: string, options: EncryptingOptions): Promise<object> {
+  checkDeclarations(options)
+  const fields = readFields(options.encryption, ARGUMENT, KEYS)
+  const argument = `${ARGUMENT}.keys`
+  const reading = readSecret(checkSecret(fields.keys, argument), argument, [path])
+  const keys = await unlessAborted(reading, options.signal)
+  keyRing(keys, argument)
+  return { ...fields, keys }
 }
 
 async function refusePrefixOfVault(

@@ -25,7 +25,7 @@ import {
   openDefaultVault,
   vaultOpener,
 } from './default-vault.js'
-import { type ContextOf, openEncrypting } from './encryption.js'
+import { type ContextOf, checkBeforeVault, openEncrypting } from './encryption.js'
 import { withHome } from './from-base.js'
 import { type OpenOptions, storeOptions } from './options.js'
 import { openPath } from './path.js'
@@ -101,6 +101,7 @@ async function openIn(
     openWithKeys(directory, checked, (keyed) => openPath(directory, keyed))
   const isDefault = needsDefaultVault(directory, options)
   const { encryption, ...withoutKeys } = options
+  const checked = isDefault ? await checkBeforeVault(directory, options) : undefined
   // The default vault comes second, because only the store can tell whether it may be created.
   const store = await (isDefault
     ? openFiles(withoutKeys)
@@ -110,7 +111,7 @@ async function openIn(
       const vault = await openDefaultVault(store, options)
       defaultVault.set(store, vault)
       store.shutdown.afterwards.push(() => closeStore(vault))
-      const withVault = { ...options, encryption: { ...(encryption as object), vault } }
+      const withVault = { ...options, encryption: { ...checked, vault } }
       if (isDefault)
         await openEncrypting(
           directory,
