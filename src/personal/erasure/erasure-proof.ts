@@ -340,7 +340,7 @@ async function addCopies(
 }
 
 function addJournal(reasons: Reasons, until: number | undefined, what: string): void {
-  const message = `${what} until it is pruned, which needs all listed nodes, and a backup unless PostgreSQL holds the whole store. Call erase() again then.`
+  const message = `${what} until it is pruned, which normally needs no action. To confirm it, call erase() again after the time in 'until'. Pruning waits for all listed nodes, and in a cluster on disks also for a backup.`
   if (until !== undefined) reasons.add('journal', message, until)
 }
 
