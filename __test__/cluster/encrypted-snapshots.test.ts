@@ -43,6 +43,8 @@ async function snapshot(store: Store): Promise<void> {
 
 async function expectKept(store: Store): Promise<void> {
   await eventually(async () => expect(await store.stream('other').count()).toBe(5))
+  // The erasure removes the snapshot, after which the rule's next run would rightly expire its events.
+  await store.retention.delete(FEW.name)
   await store.erase('a')
   expect((await store.load(count, 'e')).state).toBe(20)
 }
