@@ -50,7 +50,7 @@ function sectionOf(name, { summary, usage, options, needsFiles, notes, examples,
   return blocks([
     `## ${name}`,
     codeBlock('text', synopsis.filter(Boolean).join(' ')),
-    `${markdownOf(summary.replace(/^./, (first) => first.toUpperCase()))}.${needsFiles ? ' `DIR` must be a directory, not a URL.' : ''}`,
+    `${markdownOf(summary.replace(/^./, (first) => first.toUpperCase()))}.${needsFiles ? " `DIR` cannot be a server's URL." : ''}`,
     notes && markdownOf(notes),
     tableOf(Object.fromEntries(own)),
     links.length > 0 && `Shared options: ${links.join(', ')}.`,
