@@ -38,6 +38,21 @@ async function appendUntilFull(store: Store): Promise<number> {
   }
 }
 
+/**
+ * Files that are freed in the background may make room after an append was refused. The list is then empty, and the
+ * next append must succeed. Returns the number of further batches that fitted.
+ */
+async function expectFullListed(store: Store): Promise<number> {
+  for (let count = 0; ; count += 1 + (await appendUntilFull(store))) {
+    const problems = await store.problems()
+    if (problems.length > 0) {
+      expect(problems).toMatchObject([{ code: 'WRITER_FAILING' }])
+      return count
+    }
+    await store.append(batch)
+  }
+}
+
 async function expectRecovered(store: Store, batches: number): Promise<void> {
   expect(await store.query(OLD).count()).toBe(0)
   expect(await store.query({ entity: { prefix: 'kept:' } }).count()).toBe(10 * batches)
@@ -63,7 +78,7 @@ describe.runIf(canMount)('on a full disk', () => {
     async (options) => {
       let { store, batches } = await fullStore(options)
       for (const _ of [1, 2]) {
-        expect(await store.problems()).toMatchObject([{ code: 'WRITER_FAILING' }])
+        batches += await expectFullListed(store)
         await store.delete(OLD)
         expect((await store.compact()).events).toBeGreaterThan(0)
         await expectRecovered(store, batches)
