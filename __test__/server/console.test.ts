@@ -382,8 +382,10 @@ describe.skipIf(!hasChromium)('the console (needs chromium on PATH)', () => {
     await store.append(eventsOf('e', 1))
     await page.waitForResponse(/stats$/)
     await lists(page, down(249, 50))
+    await store.delete({ entity: 'e', id: (await store.query().from(249).first())?.id as string })
+    await lists(page, down(248, 50))
     await button(page, 'Resume').click()
-    await lists(page, [251, ...down(249, 51)])
+    await lists(page, [251, ...down(248, 50)])
   })
 
   test.each(['cut', 502] as const)(

@@ -124,13 +124,10 @@ class Tail {
       (row) => row && this.#positions.get(row),
     )
     if (newest === undefined || oldest === undefined) return
-    const range = {
-      backwards: 'true',
-      before: newest + 1,
-      after: oldest > 0 ? oldest - 1 : undefined,
-    }
+    // Backwards, `after` would be a second upper bound, so the older events are left out here.
+    const range = { backwards: 'true', before: newest + 1 }
     const { events } = await getEvents(changed(this.#filters, range), KEPT, signal)
-    const rows = events.map((event) => this.#rowOf(event))
+    const rows = events.filter((one) => one.position >= oldest).map((event) => this.#rowOf(event))
     const textOf = (/** @type {Element[]} */ all) => all.map((row) => row.textContent).join('\n')
     if (textOf(rows) === textOf(shown)) return
     const newer = [...this.#rows.children].filter((row) => (this.#positions.get(row) ?? 0) > newest)
