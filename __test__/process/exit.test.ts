@@ -270,7 +270,11 @@ describe('the garbage collector', () => {
     expect(ended).toMatchObject({ code: 0, stderr: '' })
   })
 
-  test('does not collect a store while it opens and records its declaration', async () => {
+  test('does not collect a store while it opens and records its declaration', {
+    tags: 'slow',
+    timeout: 150_000,
+  }, async () => {
+    // Its 300 full collections can take as long as the usual deadline for a program that hangs.
     const ended = await run(
       `const [vault, keys] = [await Store.memory(), Buffer.alloc(32, 1).toString('base64')]
       const collecting = setInterval(globalThis.gc, 0)
@@ -282,6 +286,7 @@ describe('the garbage collector', () => {
       console.log('opened')`,
       [temporaryFolder()],
       ['--expose-gc'],
+      120_000,
     )
     expect(ended).toMatchObject({ code: 0, stdout: 'opened\n' })
   })
