@@ -77,6 +77,36 @@ describe.each([
     },
   )
 
+  test.each([
+    ['has failed before', 0, -1],
+    ['fails now', -1, 2],
+  ])(
+    'leaves out an event that was finished ahead, if its new key %s',
+    async (_, failsBefore, failsNow) => {
+      const store = await memoryStore()
+      await store.append(eventsOf('abcded'))
+      const handled: number[] = []
+      const old = await store.consume(
+        'c',
+        FACT,
+        async ({ position }) => {
+          if (position === failsBefore) throw new RetryLater(50)
+          if (position === 2) await new Promise(() => {})
+          handled.push(position)
+        },
+        { from: 'start', concurrency: 8, ...kind },
+      )
+      await eventually(() => expect(handled).toEqual(expect.arrayContaining([1, 3, 4, 5])))
+      await old.close({ timeoutMs: 0 })
+      const events = await store.append(eventsOf('f'))
+      const failing = new Set([failsNow])
+      const fail = ({ position }: RecordedEvent) => failing.delete(position) && new Error('no')
+      const next = await release(store, { order: 'scope', ...kind }, fail)
+      await next.consumer.upTo(events)
+      expect(sorted([...handled, ...next.handled])).toEqual([0, 1, 2, 3, 4, 5, 6])
+    },
+  )
+
   test('keeps a dead letter under its new key, through a rollback too', async () => {
     const store = await memoryStore()
     await store.append(eventsOf('xyxy'))

@@ -45,7 +45,10 @@ export async function progressOf(
   const { error, errorSummary } = newest ?? {}
   const unfinished = waiting.unfinished + started
   const record = newest && recordOf?.(newest.key)
-  const failed = newest && { key: newest.key, record: record && { ...record, backfill: undefined } }
+  const failed = newest && {
+    key: newest.key,
+    record: record && { ...record, backfill: undefined, finished: undefined },
+  }
   const common = { ...rest, unfinished, parked, error, errorSummary, failed, wait }
   if (unstarted === undefined) return { ...common, done: Math.min(rest.position, first - 1) }
   const scheduled = timers.size + unstarted.length

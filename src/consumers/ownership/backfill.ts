@@ -105,7 +105,11 @@ export async function backfill(
       .sort((one, other) => one - other)
     const [first] = positions
     if (first !== undefined)
-      state.waiting.add(name, { ...pendingAt(first), backfill: { positions, before } })
+      state.waiting.add(name, {
+        ...pendingAt(first),
+        backfill: { positions, before },
+        finished: record?.finished,
+      })
   }
 }
 

@@ -103,6 +103,7 @@ async function* unfinishedOf(
       })) {
         const { position } = event
         if (backfill && position < backfill.before && !open.delete(position)) continue
+        if (record.finished?.includes(position)) continue
         if (!stored.due && deliverable(name, stored.filters, [event]).length === 0) continue
         yield [event, position === record.position ? record : pendingAt(position)]
       }

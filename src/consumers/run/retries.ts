@@ -249,6 +249,7 @@ export class Retries {
       hadSecondChance: before.hadSecondChance,
       failedUpTo: failure.failedUpTo ?? before.failedUpTo,
       backfill: before.backfill,
+      finished: before.finished,
     }
     const isExhausted = !isBlameless && !isExcused && record.counted >= this.#options.attempts
     if (cause !== 'permanent' && !isExhausted) {

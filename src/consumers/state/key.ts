@@ -85,6 +85,14 @@ export interface KeyRecord {
   /** The last position that the handler appended for this event before it threw. See `handler/step-appends.ts`. */
   readonly failedUpTo?: number | undefined
   readonly backfill?: Backfill | undefined
+  /** Its later events that are finished already, because they had another key or filter in an earlier run. */
+  readonly finished?: readonly number[] | undefined
+}
+
+/** Whether one of a key's events from `record.position` on has yet to be handled. */
+export function isUnfinished({ backfill, finished }: KeyRecord, position: number): boolean {
+  if (finished?.includes(position)) return false
+  return !backfill || position >= backfill.before || backfill.positions.includes(position)
 }
 
 /**
@@ -97,6 +105,7 @@ export const isThrottled = ({ attempts, isDeferred }: KeyRecord): boolean =>
 /** Returns the record of a key that continues at a position. It is due immediately, and has all its attempts left. */
 export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
   const failedUpTo = previous?.position === position ? previous.failedUpTo : undefined
+  const finished = previous?.finished?.filter((other) => other >= position)
   const record = {
     position,
     dueAt: 0,
@@ -104,6 +113,7 @@ export function pendingAt(position: number, previous?: KeyRecord): KeyRecord {
     counted: 0,
     error: '',
     ...(failedUpTo !== undefined && { failedUpTo }),
+    ...(finished?.length && { finished }),
   }
   const backfill = previous?.backfill
   if (backfill === undefined || position >= backfill.before) return record
@@ -128,6 +138,8 @@ export class Key {
   timerDueAt: number | undefined
   /** The deletion epoch at which `events` were read. For those from the log reader, it is set when the key runs. */
   readEpoch: number | undefined
+  /** What goes into `KeyRecord.finished` if it leaves the window. */
+  finished: number[] | undefined
 
   /** Set if this is a waiting key, whose events the checkpoint may pass. The two fields below apply only then. */
   record: KeyRecord | undefined

@@ -145,8 +145,7 @@ export class Schedule {
    * leave out the events of evicted keys, which this class cannot see.
    */
   add(name: string, event: Positioned): void {
-    // The previous run finished this event.
-    if (this.#doneAhead.has(event.position)) return
+    if (this.#doneAhead.has(event.position)) return void this.#passFinished(name, event.position)
     let key = this.#windowKeys.get(name)
     if (key === undefined) {
       if (this.#waiting.noteEventIfWaiting(name, event.position)) return
@@ -157,6 +156,18 @@ export class Schedule {
     const held = { event, isOpen: true }
     key.events.push(held)
     this.#window.push(held)
+  }
+
+  /**
+   * Passes an event that the previous run finished. With another order or filter, its key may have an unfinished event
+   * before it, and must then leave it out of its backlog.
+   */
+  #passFinished(name: string, position: number): void {
+    const key = this.get(name)
+    if (key === undefined || key.nextPosition > position) return
+    const { record } = key
+    if (record === undefined) key.finished = [...(key.finished ?? []), position]
+    else this.#waiting.put(key, { ...record, finished: [...(record.finished ?? []), position] })
   }
 
   /** Whether a timer that is read from the log again is already finished, or is a waiting key in memory. */
@@ -360,6 +371,7 @@ export class Schedule {
     }
     key.events.length = keptEvents
     key.loadedTo = record.position - 1 + keptEvents
-    this.#waiting.put(key, record)
+    const finished = key.record === undefined ? key.finished : undefined
+    this.#waiting.put(key, finished ? { ...record, finished } : record)
   }
 }

@@ -16,7 +16,14 @@ import { SIZES } from '../../core/sizes.js'
 import type { RecordedEvent } from '../../types/index.js'
 import { DueQueue, type SavedQueue } from './due-queue.js'
 import { ERASED, withoutDeleted } from './erasure.js'
-import { countExpiredOfKey, deliverable, eventsOfKey, type Key, type KeyRecord } from './key.js'
+import {
+  countExpiredOfKey,
+  deliverable,
+  eventsOfKey,
+  isUnfinished,
+  type Key,
+  type KeyRecord,
+} from './key.js'
 import { type ConsumerRecord, encodeKey, pageName, readRecord } from './records.js'
 import { type Changes, type SaveCall, writeChanges } from './saving.js'
 import { Schedule, type ScheduleLimits } from './schedule.js'
@@ -152,9 +159,9 @@ export class ConsumerState {
     decrypt?: false,
   ): Promise<{ events: readonly RecordedEvent[]; loadedTo: number }> {
     const { session } = this.context
-    const [{ backlogEnd }, backfill] = [key, key.record?.backfill]
+    const { backlogEnd, record } = key
     const isOpen = ({ position }: RecordedEvent): boolean =>
-      !backfill || position >= backfill.before || backfill.positions.includes(position)
+      record === undefined || isUnfinished(record, position)
     key.readEpoch = session.native.deletionEpoch
     for (let after = Math.max(key.loadedTo, key.nextPosition - 1); ;) {
       // Expired events are counted as the key moves past them, which is simplest with one event at a time.
