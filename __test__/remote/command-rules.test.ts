@@ -4,6 +4,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Fold, Store } from '../../index.js'
+import { RECENT_EVENTS } from '../../src/folds/snapshots/finding.js'
 import { contextOf } from '../../src/store.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { hold, nodeOf } from '../cluster/nodes.js'
@@ -64,10 +65,15 @@ describe.each(Object.entries(MODES))('%s', (_, create) => {
       apply(state, { version }) {
         versions.push(version)
         state.n++
+        // A pause ends the turn early.
+        if (version === RECENT_EVENTS + 16)
+          Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5)
       },
     }
+    // The next turn may fold a shorter history again, which is quicker than checking the kept state.
+    await store.append(upTo(RECENT_EVENTS).map((n) => ({ entity: 'a', ...counted({ n }) })))
     await together(20, () => store.execute(fold, 'a', counted))
-    expect(versions).toEqual(upTo(20))
+    expect(versions).toEqual(upTo(RECENT_EVENTS + 20))
   })
 
   test('a signal withdraws an append that has not left, and the later commands decide again', async () => {
