@@ -81,6 +81,8 @@ describe.runIf(hasPostgres)('a directory', () => {
       const options = { folder: temporaryFolder(), shared, encryption }
       const node = await home.open(options)
       await node.append(event('a'))
+      const { url } = await node.serve({ port: 0 })
+      expect((await fetch(`${url}/health/ready`)).status).toBe(200)
       const last = await home.last('shop/vault')
       // The entry that is lost is a heartbeat.
       await expect.poll(() => home.last('shop/vault'), WAIT).toBeGreaterThan(last)
@@ -91,11 +93,7 @@ describe.runIf(hasPostgres)('a directory', () => {
         .poll(() => problemOf(node), WAIT)
         .toEqual({ reason: 'shortened', message: expect.stringMatching(/^In the vault: /) })
       expect(await codesOf(node)).not.toContain('JOURNAL_FAILING')
-      // The server of a shared directory knows only what the writer does.
-      if (!shared) {
-        const { url } = await node.serve({ port: 0 })
-        expect((await fetch(`${url}/health/ready`)).status).toBe(503)
-      }
+      expect((await fetch(`${url}/health/ready`)).status).toBe(503)
       await node.close()
 
       const restarted = await home.open(options)

@@ -1,6 +1,7 @@
 // store.serve(): runs a server in its own thread, so that a busy program and busy clients do not block each other.
 
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { defaultVault } from '../../cluster/interface/default-vault.js'
 import { isTemporaryCopy } from '../../cluster/interface/node-settings.js'
 import { type ProxiedSettings, proxyJournal } from '../../cluster/journal-proxy.js'
 import type { StoreContext, WriterContext } from '../../core/context.js'
@@ -43,6 +44,7 @@ export type ServerThreadData = {
   | {
       readonly shared: Omit<SharedOptions, 'node'>
       readonly node: ProxiedSettings | undefined
+      readonly hasDefaultVault: boolean
     }
   | AttachedEngine
 )
@@ -194,6 +196,7 @@ function startServer(
           conversions,
           shared: options as typeof shared,
           node,
+          hasDefaultVault: defaultVault(context) !== undefined,
         }
   const worker = startThread(
     'server',

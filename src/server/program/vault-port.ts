@@ -2,29 +2,27 @@
 
 import { once } from 'node:events'
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { nodeProblemOf } from '../../cluster/interface/default-vault.js'
 import type { StoreContext } from '../../core/context.js'
 import { type ErrorData, fromData, toData } from '../../core/errors/error-data.js'
 import { erasedAmong } from '../../personal/vault/gate.js'
 import { ofVault } from '../../personal/vault/vault.js'
 import { type VaultStatus, vaultStatus } from '../../personal/vault/vault-status.js'
 import { vaultProblems } from '../../problems/problems.js'
-import type { Problem } from '../../types/index.js'
+import type { NodeProblem, Problem } from '../../types/index.js'
 
 type Question =
-  { readonly subjects: readonly string[] } | { readonly boundTo: string | undefined } | 'problems'
+  | { readonly subjects: readonly string[] }
+  | { readonly boundTo: string | undefined }
+  | 'problems'
+  | 'node'
 type Reply<T> = { readonly value: T } | { readonly error: ErrorData }
 
 /** Returns a port for the functions below. It closes when the thread that it is transferred to ends. */
 export function vaultPortOf(vault: StoreContext): MessagePort {
   const { port1, port2 } = new MessageChannel()
   port1.on('message', async ([question, reply]: [Question, MessagePort]) => {
-    const asked =
-      question === 'problems'
-        ? vaultProblems(vault)
-        : 'subjects' in question
-          ? erasedAmong(vault, question.subjects)
-          : vaultStatus(vault, question.boundTo)
-    const answer: Reply<unknown> = await asked.then(
+    const answer: Reply<unknown> = await answerTo(question, vault).then(
       (value) => ({ value }),
       (error: unknown) => ({ error: toData(ofVault(error)) }),
     )
@@ -32,6 +30,14 @@ export function vaultPortOf(vault: StoreContext): MessagePort {
   })
   port1.unref()
   return port2
+}
+
+function answerTo(question: Question, vault: StoreContext): Promise<unknown> {
+  if (question === 'problems') return vaultProblems(vault)
+  if (question === 'node') return nodeProblemOf(vault)
+  return 'subjects' in question
+    ? erasedAmong(vault, question.subjects)
+    : vaultStatus(vault, question.boundTo)
 }
 
 async function ask<T>(port: MessagePort, question: Question): Promise<T> {
@@ -50,3 +56,6 @@ export const askStatus = (port: MessagePort, boundTo: string | undefined): Promi
   ask(port, { boundTo })
 
 export const askProblems = (port: MessagePort): Promise<Problem[]> => ask(port, 'problems')
+
+export const askNodeProblem = (port: MessagePort): Promise<NodeProblem | undefined> =>
+  ask(port, 'node')
