@@ -3,8 +3,10 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type ConsumerOptions, manualTime, type RecordedEvent, Store } from '../../index.js'
 import { RESET_CONSUMER } from '../../src/consumers/calls.js'
+import { HandlerRunner } from '../../src/consumers/handler/handler-runner.js'
 import { setPaused } from '../../src/consumers/pausing.js'
 import { PullRun } from '../../src/consumers/pull/pull-run.js'
+import { ConsumerState } from '../../src/consumers/state/state.js'
 import type { Effect } from '../../src/core/calls/writer.js'
 import { StateLog } from '../../src/core/state/state-log.js'
 import { copyOf, gate } from '../cluster/nodes.js'
@@ -275,6 +277,44 @@ describe.each(KINDS)('the rate limit of %s', (_, kind) => {
     await (await store.consume('c', {}, () => {}, options)).upTo()
     expect(commit.mock.calls.length).toBeLessThan(20)
   })
+})
+
+test('an event that crashes its process is parked, however long the rate limit holds it back', async () => {
+  const { store, time } = await storeWith(1)
+  const rateLimit = { max: 1, windowMs: 120 * MINUTE }
+  const options = { ...QUIET, attempts: 2, onParked() {}, rateLimit }
+  // Closing then leaves the same record as a crash.
+  const { runState } = HandlerRunner.prototype
+  const crashing = vi.spyOn(HandlerRunner.prototype, 'runState')
+  crashing.mockImplementation(function (this: HandlerRunner) {
+    return runState.call(this, false)
+  })
+  onTestFinished(() => crashing.mockRestore())
+  const parked: number[] = []
+  for (let life = 0; life < 4; life++) {
+    const consumer = await store.consume('c', {}, () => new Promise(() => {}), options)
+    await time.advance(life === 0 ? 0 : rateLimit.windowMs + 2000)
+    await consumer.close({ timeoutMs: 0 })
+    parked.push((await store.consumers.get('c'))?.parked as number)
+  }
+  expect(parked).toEqual([0, 0, 0, 1])
+})
+
+test('a rate limit that cannot be saved is listed, and starts no event until it is', async () => {
+  const { store, time } = await storeWith(3)
+  const handled: number[] = []
+  await store.consumers.create('c', {}, { from: 'start', rateLimit: { max: 5, windowMs: MINUTE } })
+  const failure = Object.assign(new Error('no space'), { retryable: true })
+  const save = vi.spyOn(ConsumerState.prototype, 'save').mockRejectedValue(failure)
+  onTestFinished(() => save.mockRestore())
+  const receive = async () => {
+    for (const { event } of await store.consumers.receive('c')) handled.push(event.position)
+    return (await store.consumers.get('c'))?.problem
+  }
+  expect([await receive(), handled]).toEqual([expect.stringMatching(/rate limit.*no space/), []])
+  save.mockRestore()
+  await time.advance(100)
+  expect([await receive(), handled]).toEqual([undefined, [0, 1, 2]])
 })
 
 test('receive() gets what the rate limit allows, without waiting', async () => {

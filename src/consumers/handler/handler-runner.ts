@@ -46,6 +46,7 @@ export class HandlerRunner implements DeliveryStrategy {
   readonly #finished: Set<Checkpoint>
   /** The number of deletions, redactions and expiries at the last look, and the end of the log when it last changed. */
   #removals: { readonly count: number; readonly upTo: number }
+  #isSearchTimed = false
   #waitsForTurn = false
   #isStopped = false
 
@@ -60,7 +61,6 @@ export class HandlerRunner implements DeliveryStrategy {
     const { access, info, path } = job.context
     this.#slowEvents =
       info.isNode || (access.mode !== 'embedded' && path === undefined) ? [] : undefined
-    if (crashes.isSearching) consumer.alarms.after(crashes.searchMs, () => this.#endSearch())
     this.handlers = new RunningHandlers(job.context, job.name)
     this.handlers.abandoned.onEnd = consumer.onChange
     this.#failures = new FailureReports(job)
@@ -129,6 +129,12 @@ export class HandlerRunner implements DeliveryStrategy {
     await syncStore(context).then(send, () => {})
   }
 
+  /** The time of a search begins with its first event, which a pause or a rate limit may hold back for longer. */
+  #timeSearch(): void {
+    this.#isSearchTimed = true
+    this.#consumer.alarms.after(this.#crashes.searchMs, () => this.#endSearch())
+  }
+
   #endSearch(): void {
     if (!this.#crashes.isSearching) return
     this.#crashes.endSearch()
@@ -181,6 +187,7 @@ export class HandlerRunner implements DeliveryStrategy {
   }
 
   #start(key: Key, event: RecordedEvent): void {
+    if (this.#crashes.isSearching && !this.#isSearchTimed) this.#timeSearch()
     const crashes = this.#crashes.countOf(event.position)
     const attemptsLeft = this.#job.options.attempts - (key.record?.counted ?? 0)
     const attempt = key.attempts + crashes + 1
