@@ -1,7 +1,9 @@
 // The figures of the README and of docs/performance.md: a few rows beside the store that a reader would use instead.
 import { measurementName, productOf, subjects, variants } from '../commands/names.js'
 import type { StoredResult } from '../compare/results.js'
+import type { Result } from '../measurement.js'
 import type { Measured } from '../program.js'
+import { leadsOf, meanOf } from '../width/summary.js'
 import { asTime } from './commands.js'
 import { cellOf, table } from './tables.js'
 import { bestRival, TIE, verdict } from './verdict.js'
@@ -43,32 +45,39 @@ function ordersOf(commands: Measured, way: string, callers: number, rival: strin
 }
 
 /** The rows of 64 callers that both pages have. */
-function busyRows(commands: Measured, comparison: Measured, suffix: string): string[][] {
+function busyRows(commands: Measured, comparison: Measured): string[][] {
   const hot = pairOf(commands, measurementName(subjects.hot, 'connected', 64), /^PostgreSQL/)
   const orders = (title: string, rival: string) =>
     row(title, rival, ordersOf(commands, 'connected', 64, rival))
   return [
-    orders(`commands, as a server${suffix}`, 'PostgreSQL'),
+    orders('commands, as a server, 64 callers', 'PostgreSQL'),
     orders('', `PostgreSQL${CACHED}`),
-    row(`commands on one hot entity, as a server${suffix}`, `PostgreSQL${CACHED}`, hot),
-    row(`appends, embedded${suffix}`, 'SQLite', pairOf(comparison, APPENDS, /^better-sqlite3/)),
+    row('commands on one hot entity, as a server, 64 callers', `PostgreSQL${CACHED}`, hot),
+    row('appends, embedded, 64 callers', 'SQLite', pairOf(comparison, APPENDS, /^better-sqlite3/)),
   ]
 }
 
-export function headline(commands: Measured, comparison: Measured): string {
+function meanRow({ results }: Measured): string[] {
+  const leads = leadsOf(results as readonly Result[])
+  const mean = meanOf(leads)
+  const factor = `${Math.max(mean, 1 / mean).toFixed(1)} times ${mean < 1 ? 'slower' : 'faster'}`
+  return [
+    `${leads.length} common tasks, geometric mean`,
+    mean.toFixed(2),
+    'the best rival at each',
+    '1',
+    factor,
+  ]
+}
+
+export function headline(commands: Measured, comparison: Measured, width: Measured): string {
   const orders = (way: string, callers: number, rival: string) =>
     than(rival, ordersOf(commands, way, callers, rival))
-  const names = [
-    '64 callers, synced to disk',
-    'Tetralog',
-    'compared with',
-    'its rate',
-    'Tetralog is',
-  ]
+  const names = ['', 'Tetralog', 'compared with', 'its rate', 'Tetralog is']
   return [
-    table(names, busyRows(commands, comparison, '')),
+    table(names, [...busyRows(commands, comparison), meanRow(width)]),
     '',
-    'A command loads a state, decides and appends. Tetralog has a cache of states built in, so the rows with a cache are like for like.',
+    'A command loads a state, decides and appends, and its write is synced to disk. Tetralog has a cache of states built in, so the rows with a cache are like for like.',
     `It does not win everywhere. With a single caller, its server is ${orders('connected', 1, `PostgreSQL${CACHED}`)}.`,
     `With 64 callers, it is ${orders('connected', 64, 'Redis')}, but ${orders('connected', 64, `Redis${CACHED}`)}.`,
     `Embedded, it is ${orders('embedded', 64, 'SQLite')}, but ${orders('embedded', 64, `SQLite${CACHED}`)}.`,
@@ -87,7 +96,7 @@ export function summary(commands: Measured, comparison: Measured): string {
   return table(
     ['', 'Tetralog', 'compared with', 'its result', 'Tetralog is'],
     [
-      ...busyRows(commands, comparison, ', 64 callers'),
+      ...busyRows(commands, comparison),
       busy('commands, embedded, 64 callers', 'SQLite'),
       busy('', `SQLite${CACHED}`),
       single('a command, as a server, 1 caller', 'connected', `PostgreSQL${CACHED}`),

@@ -49,6 +49,7 @@ function makeReport(): Map<string, string> {
   const growth = read<Growth>('growth')
   const entities = read<EntitiesResult>('entities')
   const overTime = read<OverTime>('over-time')
+  const width = read<Width>('width')
   const suite = (name: string, repeated?: string) => suiteTable(read<Measured>(name), repeated)
   const { orders, hot, cold, turns, coupons } = subjects
   const overview = {
@@ -65,7 +66,7 @@ function makeReport(): Map<string, string> {
     cold: suite('cold'),
     indexes: suite('indexes'),
     trust: suite('trust', 'plain'),
-    width: existsSync(pathOf('width')) ? widthTable(read<Width>('width')) : 'Not measured.',
+    width: widthTable(width),
   }
   const details = {
     alone: aloneTable(comparison),
@@ -79,7 +80,7 @@ function makeReport(): Map<string, string> {
   const drawings = [...growthPlots(growth)]
   const files = drawings.map(([name, svg]) => [join(resultsFolder, name), svg] as const)
   const pages = [
-    fillPage('README.md', { speed: headline(commands, comparison) }),
+    fillPage('README.md', { speed: headline(commands, comparison, width) }),
     fillPage('docs/performance.md', { summary: summary(commands, comparison) }),
     fillPage('benchmark/results/README.md', overview),
     fillPage('benchmark/README.md', details),

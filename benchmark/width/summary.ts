@@ -20,13 +20,15 @@ export function leadsOf(results: readonly Result[]): Lead[] {
   return leads.sort((one, other) => one.lead - other.lead)
 }
 
+export const meanOf = (leads: readonly Lead[]): number =>
+  Math.exp(leads.reduce((sum, { lead }) => sum + Math.log(lead), 0) / leads.length)
+
 export function summaryOf(leads: readonly Lead[]): string[] {
   if (leads.length === 0) return ['No row had a rival.']
-  const mean = Math.exp(leads.reduce((sum, { lead }) => sum + Math.log(lead), 0) / leads.length)
   const atLeast = (least: number) => leads.filter(({ lead }) => lead >= least).length
   const belowHalf = leads.filter(({ lead }) => lead < 0.5)
   return [
-    `Rows with a rival: ${leads.length}. Geometric mean: ${mean.toFixed(2)}.`,
+    `Rows with a rival: ${leads.length}. Geometric mean: ${meanOf(leads).toFixed(2)}.`,
     `Level or ahead: ${atLeast(1)}. Twice as fast: ${atLeast(2)}. Below half: ${belowHalf.length}.`,
     ...belowHalf.map(({ row, rival, lead }) => `  ${lead.toFixed(3)}  ${row}, beside ${rival}`),
   ]

@@ -1,5 +1,5 @@
 // @ts-check
-// The tests of `npm test`: every feature, in Rust and in TypeScript, within ten minutes on two slow cores.
+// The tests of `npm test`: every feature, in Rust and in TypeScript.
 import { allOf } from '../steps.mjs'
 import { ENGINE, PROJECTS } from './selection.mjs'
 import {
