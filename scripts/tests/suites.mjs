@@ -71,7 +71,8 @@ export function testTypeScript(title, selection) {
   nameLeftOut(system)
   const args = [...vitestArguments(system, selection, path), '--reporter=minimal']
   return step(title, [process.execPath, ...args], {
-    env: { TETRALOG_TEST_DIST: '1' },
+    // Tests start thousands of processes and threads, and each would compile the package again.
+    env: { TETRALOG_TEST_DIST: '1', NODE_COMPILE_CACHE: join(scratch, 'compiled') },
     showsOnlyFailure: false,
     count(totals) {
       if (!existsSync(path)) return
