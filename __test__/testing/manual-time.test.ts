@@ -209,3 +209,14 @@ describe('time that a test moves', () => {
     await rejectedArgument(() => Store.memory({ time: notMade }), 'options.time')
   })
 })
+
+test('maintenance does not move the clock past slow work that sets a timer', async () => {
+  const time = manualTime(START)
+  const moved = simulatedTimeOf(time, 'time')
+  const called: number[] = []
+  const setTimer = () => moved.after(10, () => called.push(moved.now() - START.getTime()))
+  moved.after(5, () => {}, 'maintenance')
+  moved.during(new Promise((resolve) => setTimeout(resolve, 150)).then(setTimer))
+  await time.advance(1000)
+  expect(called).toEqual([10])
+})

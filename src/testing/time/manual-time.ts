@@ -22,7 +22,10 @@ interface PendingTimer {
 const IDLE_TURNS = 5
 /** The longest real time to wait for idleness. A program that appends continuously never becomes idle. */
 const TIMEOUT_MS = 5000
-/** The same before a maintenance timer. It can be shorter, because no result of a program depends on maintenance. */
+/**
+ * The same before a maintenance timer, on which no result of a program depends. It applies only once the clock has reached
+ * its target, because pending work may set timers that are due before that.
+ */
 const MAINTENANCE_TIMEOUT_MS = 100
 
 /** The implementation behind a `ManualTime`, which stores use as their `Time`. */
@@ -115,7 +118,8 @@ export class SimulatedTime implements Time {
     const startedAt = now()
     for (let turns = 0; turns < IDLE_TURNS; turns++) {
       await new Promise<void>((resolve) => setImmediate(resolve))
-      const timeoutMs = this.#next()?.kind === 'maintenance' ? MAINTENANCE_TIMEOUT_MS : TIMEOUT_MS
+      const isMaintaining = this.#now === this.#target && this.#next()?.kind === 'maintenance'
+      const timeoutMs = isMaintaining ? MAINTENANCE_TIMEOUT_MS : TIMEOUT_MS
       if (now() - startedAt > timeoutMs) return
       if (this.#pendingWork > 0 || resultBudget.isAwaited) turns = -1
     }
