@@ -1,5 +1,7 @@
 // After a restore or a failover the database wins, and rows and events agree. Writes that it has lost are set aside.
 // @module-tag slow
+
+import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -82,7 +84,12 @@ describe.runIf(hasPostgres)('a directory', () => {
       const node = await home.open(options)
       await node.append(event('a'))
       const { url } = await node.serve({ port: 0 })
-      expect((await fetch(`${url}/health/ready`)).status).toBe(200)
+      // This blocks the program's thread, which only the server of a shared directory can do without.
+      const probe = `fetch('${url}/health/ready').then(({ status }) => console.log(status))`
+      if (shared)
+        expect(`${execFileSync(process.execPath, ['-e', probe], { timeout: 20_000 })}`).toMatch(
+          '200',
+        )
       const last = await home.last('shop/vault')
       // The entry that is lost is a heartbeat.
       await expect.poll(() => home.last('shop/vault'), WAIT).toBeGreaterThan(last)
@@ -93,7 +100,7 @@ describe.runIf(hasPostgres)('a directory', () => {
         .poll(() => problemOf(node), WAIT)
         .toEqual({ reason: 'shortened', message: expect.stringMatching(/^In the vault: /) })
       expect(await codesOf(node)).not.toContain('JOURNAL_FAILING')
-      expect((await fetch(`${url}/health/ready`)).status).toBe(503)
+      await expect.poll(async () => (await fetch(`${url}/health/ready`)).status, WAIT).toBe(503)
       await node.close()
 
       const restarted = await home.open(options)

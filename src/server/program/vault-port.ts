@@ -5,11 +5,15 @@ import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { nodeProblemOf } from '../../cluster/interface/default-vault.js'
 import type { StoreContext } from '../../core/context.js'
 import { type ErrorData, fromData, toData } from '../../core/errors/error-data.js'
+import { within } from '../../core/loop/time.js'
 import { erasedAmong } from '../../personal/vault/gate.js'
 import { ofVault } from '../../personal/vault/vault.js'
 import { type VaultStatus, vaultStatus } from '../../personal/vault/vault-status.js'
 import { vaultProblems } from '../../problems/problems.js'
 import type { NodeProblem, Problem } from '../../types/index.js'
+
+/** Half of the default timeout of a Kubernetes probe. */
+const BUSY_MS = 500
 
 type Question =
   | { readonly subjects: readonly string[] }
@@ -57,5 +61,6 @@ export const askStatus = (port: MessagePort, boundTo: string | undefined): Promi
 
 export const askProblems = (port: MessagePort): Promise<Problem[]> => ask(port, 'problems')
 
+/** A program that blocks its thread must not fail the health checks of its server. */
 export const askNodeProblem = (port: MessagePort): Promise<NodeProblem | undefined> =>
-  ask(port, 'node')
+  within(BUSY_MS, ask<NodeProblem | undefined>(port, 'node'), undefined)
