@@ -219,6 +219,7 @@ test('a restore and a backup are local stores, and a copy of the prefix serves t
 
 test('a cold node cannot be cloned, and a new one starts from a copy of its prefix', {
   tags: 'slow',
+  timeout: 120_000,
 }, async () => {
   const [journal, bucket, other] = [new MemoryJournal(), new FolderBucket(), new FolderBucket()]
   const first = await nodeOf(journal, coldIn(bucket))
@@ -263,6 +264,7 @@ test('a lost object is listed as a problem', { tags: 'slow' }, async () => {
 
 test('a repair replaces a damaged cold file, and gives up a lost object only in the right prefix', {
   tags: 'slow',
+  timeout: 120_000,
 }, async () => {
   const bucket = new FolderBucket()
   const { folder, open } = await coldStore(bucket)

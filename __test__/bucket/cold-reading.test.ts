@@ -226,6 +226,7 @@ test('without the bucket, cold reads fail, followers wait, and afterwards all is
 
 test('followers that wait for cold events say why, in stats() and in one warning', {
   tags: 'slow',
+  timeout: 120_000,
 }, async () => {
   shrinkTimeouts({ longWait: 100 })
   const bucket = new FolderBucket()

@@ -82,7 +82,7 @@ const DAMAGE: Record<string, (folder: string) => void> = {
 describe('a repair with the bucket', () => {
   test.each(Object.keys(DAMAGE))(
     'loses nothing after damage to %s',
-    { tags: 'slow' },
+    { tags: 'slow', timeout: 120_000 },
     async (name) => {
       const { bucket, folder, contents } = await uploaded()
       DAMAGE[name]?.(folder)

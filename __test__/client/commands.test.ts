@@ -1,6 +1,6 @@
 // The rules of commands that also apply to the client, which keeps no states.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { Fold } from '../../index.js'
 import { connect } from '../../src/client/index.js'
 import { served } from '../server/servers.js'
@@ -162,11 +162,15 @@ describe('a command over several entities', () => {
   test('takes turns with the commands on each entity', async () => {
     const { client } = await setUp()
     const once = { attempts: 1 }
-    const [, , last] = await Promise.all([
+    // A command waits only a second for its turn. Its timer is set during the call, and this one never fires.
+    vi.useFakeTimers({ toFake: ['setTimeout'] })
+    const commands = Promise.all([
       client.execute(voucher, 'b', spent, once),
       client.execute(both, () => ({ from: spent(), to: spent() }), once),
       client.execute(voucher, 'a', spent, once),
     ])
+    vi.useRealTimers()
+    const [, , last] = await commands
     expect(last.state.cents).toBe(400)
   })
 

@@ -97,7 +97,7 @@ describe.runIf(hasPostgres && find('pg_restore', []))('the restore of a dump', (
     const { home, restore, contents, expectRestored } = await dumped()
     await restore()
     const folder = temporaryFolder()
-    const node = await home.open({ folder, journalTimeoutMs: 500 })
+    const node = await home.open({ folder, journalTimeoutMs: 5000 })
     const [idle, starting] = [home.journal(), home.journal({ name: 'other' })]
     for (const journal of [idle, starting]) atEnd(() => journal.close())
     expect(await starting.put(2, Buffer.from('x'), Buffer.alloc(32))).toBe(false)

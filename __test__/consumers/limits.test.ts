@@ -308,13 +308,15 @@ test('a rate limit that cannot be saved is listed, and starts no event until it 
   const save = vi.spyOn(ConsumerState.prototype, 'save').mockRejectedValue(failure)
   onTestFinished(() => save.mockRestore())
   const receive = async () => {
-    for (const { event } of await store.consumers.receive('c')) handled.push(event.position)
+    for (const { event } of await store.consumers.receive('c', { limit: 1 }))
+      handled.push(event.position)
     return (await store.consumers.get('c'))?.problem
   }
   expect([await receive(), handled]).toEqual([expect.stringMatching(/rate limit.*no space/), []])
   save.mockRestore()
   await time.advance(100)
-  expect([await receive(), handled]).toEqual([undefined, [0, 1, 2]])
+  for (let nth = 0; nth < 3; nth++) expect(await receive()).toBeUndefined()
+  expect(handled).toEqual([0, 1, 2])
 })
 
 test('receive() gets what the rate limit allows, without waiting', async () => {

@@ -7,18 +7,26 @@ import { Follower } from '../../src/core/subscribe/follower.js'
 import { contextOf } from '../../src/store.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { eventsOf, memoryStore, positions, testOfWriter } from '../helpers/stores.js'
+import { eventually } from '../server/servers.js'
 
 const turn = () => new Promise(setImmediate)
 const upTo = (count: number, from = 0) => Array.from({ length: count }, (_, nth) => from + nth)
 
 /** Subscribes, and returns once all subscriptions are waiting for their first event. */
 async function waiting(store: Store, filters: readonly object[], signal?: AbortSignal) {
+  const waits = vi.spyOn(contextOf(store, 'test').session, 'wait')
   const all = filters.map((filter, nth) =>
     store.subscribe(filter, { from: 'now', ...(nth === 0 && signal && { signal }) }),
   )
   const first = all.map(next)
   await Promise.all(all.map(({ caughtUp }) => caughtUp))
   await turn()
+  // A subscription that has caught up reads once more if the engine is busy when it wants to wait.
+  await eventually(() => {
+    const followers = waits.mock.calls.flat().filter((one) => one instanceof Follower)
+    expect(new Set(followers).size).toBe(all.length)
+  })
+  waits.mockRestore()
   return { all, first }
 }
 
@@ -50,7 +58,8 @@ test('subscriptions with the same filter wait and read once, and others do not j
   const store = await memoryStore()
   const waits = vi.spyOn(contextOf(store, 'test').session.wakeUps, 'wait')
   const { first } = await waiting(store, [A, A, A, { entity: 'b' }, { entity: 'b' }])
-  expect(waits).toHaveBeenCalledTimes(2)
+  // A busy engine refuses a wait with NaN.
+  expect(waits.mock.results.filter(({ value }) => !Number.isNaN(value))).toHaveLength(2)
   await store.append([...eventsOf('a', 1), ...eventsOf('b', 1)])
   const events = await Promise.all(first)
   expect(events.map(({ entity }) => entity)).toEqual(['a', 'a', 'a', 'b', 'b'])

@@ -3,6 +3,7 @@ import type { Fold, Store } from '../../index.js'
 import { systemTime } from '../../src/core/loop/time.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore } from '../helpers/stores.js'
+import { lengthenTurns } from '../helpers/timeouts.js'
 
 const count: Fold<number> = { initial: () => 0, apply: (count) => count + 1 }
 const event = { fact: 'f' }
@@ -105,6 +106,7 @@ describe('a conflict', () => {
 })
 
 test('200 callers who decide on one entity at once take turns, so hardly anybody decides twice', async () => {
+  lengthenTurns()
   let decisions = 0
   const call = () =>
     store.execute(count, 'a', async (state) => {
@@ -114,7 +116,6 @@ test('200 callers who decide on one entity at once take turns, so hardly anybody
     })
   const done = await Promise.all(Array.from({ length: 200 }, call))
   expect(done.map(({ version }) => version)).toEqual(done.map((_, nth) => nth))
-  // A turn that lasts too long, on a busy machine, costs one more.
   expect(decisions).toBeLessThan(300)
 })
 

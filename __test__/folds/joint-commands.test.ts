@@ -9,7 +9,9 @@ import { nodeOf } from '../cluster/nodes.js'
 import { encryptingStore } from '../helpers/encryption.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { memoryStore } from '../helpers/stores.js'
+import { lengthenTurns } from '../helpers/timeouts.js'
 import { MODES, type Open } from '../remote/modes.js'
+import { eventually } from '../server/servers.js'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -254,6 +256,7 @@ test('commands take turns in the order of their calls, and need no timeout to do
 })
 
 test("commands that a query's priority holds back keep their order", async () => {
+  lengthenTurns()
   const store = await memoryStore()
   for (let round = 0; round < 3; round++) {
     const order: string[] = []
@@ -307,7 +310,7 @@ test("each entity's own state is kept and saved", async () => {
   applied = 0
   for (let nth = 0; nth < 200; nth++) await transfer(store, 'a', nth % 2 ? 'b' : 'c', 1)
   expect(applied).toBe(400)
-  await vi.waitFor(async () =>
+  await eventually(async () =>
     expect((await store.snapshots.load('a', { name: 'wallet' }))?.version).toBeGreaterThan(400),
   )
 })
@@ -320,7 +323,7 @@ test('it continues from snapshots that have no later events, and whose older eve
     await store.snapshots.save(entity, { version: 1, state: { cents: 50 }, name: 'wallet' })
   }
   await store.retention.set({ name: 'old', match: { entity: 'a' }, behindSnapshot: 'wallet' })
-  await vi.waitFor(async () => expect(await store.stream('a').count()).toBe(1))
+  await eventually(async () => expect(await store.stream('a').count()).toBe(1))
   const { states } = await transfer(store, 'a', 'b', 50, { attempts: 1 })
   expect(states).toEqual({ from: { cents: 0 }, to: { cents: 100 } })
 })

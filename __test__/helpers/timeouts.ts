@@ -7,3 +7,6 @@ export function shrinkTimeouts(changed: Partial<typeof TIMEOUTS>): void {
   Object.assign(TIMEOUTS, changed)
   onTestFinished(() => void Object.assign(TIMEOUTS, usual))
 }
+
+/** Lets a command keep its lock for so long that no pause of the machine lets the next one run beside it. */
+export const lengthenTurns = (): void => shrinkTimeouts({ commandTurn: 10_000 })

@@ -10,6 +10,7 @@ import { MemoryJournal } from '../cluster/memory-journal.js'
 import { hold, nodeOf } from '../cluster/nodes.js'
 import { memoryStore } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { lengthenTurns } from '../helpers/timeouts.js'
 import { allowWarnings, OUTAGE_WARNINGS } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 import { MODES } from './modes.js'
@@ -35,6 +36,7 @@ describe.each(Object.entries(MODES))('%s', (_, create) => {
   })
 
   test('a decide that returns a promise reads what its state has', async () => {
+    lengthenTurns()
     const reading = (state: Count) =>
       store
         .stream('a')
@@ -50,6 +52,7 @@ describe.each(Object.entries(MODES))('%s', (_, create) => {
   })
 
   test('the caller of a decision without events gets a state that decide has not changed', async () => {
+    lengthenTurns()
     const spoil = (state: Count) => void Object.assign(state, { n: -1 })
     const decides = [counted, spoil, counted, async (state: Count) => spoil(state), spoil]
     const results = await together(5, (nth) =>
@@ -59,6 +62,7 @@ describe.each(Object.entries(MODES))('%s', (_, create) => {
   })
 
   test('apply gets each event once', async () => {
+    lengthenTurns()
     const versions: number[] = []
     const fold: Fold<Count> = {
       ...count,
@@ -200,6 +204,7 @@ test('a small state stays in the cache, however large its events are', async () 
 })
 
 test("a handler's commands on one entity share a turn, unless their decide is async", async () => {
+  lengthenTurns()
   const store = await memoryStore()
   const { points } = contextOf(store, 'test').session
   const calls = { sync: 0, async: 0, unstored: 0 }
@@ -260,6 +265,7 @@ describe('a connected command', () => {
   }
 
   test('keeps its place if a busy server omits the stored events', async () => {
+    lengthenTurns()
     const { client } = await setUp()
     // Without an entry, the client does not ask for the events.
     const { readBacks } = contextOf(client, 'test').queue

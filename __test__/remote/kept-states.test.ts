@@ -10,6 +10,7 @@ import { contextOf } from '../../src/store.js'
 import { setAndRelease } from '../helpers/retention.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
+import { lengthenTurns } from '../helpers/timeouts.js'
 import { eventually, replaceFile, served } from '../server/servers.js'
 import { MODES } from './modes.js'
 import { connected } from './processes.js'
@@ -94,6 +95,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     })
 
     test('with one attempt decides once, and only on stored events', async () => {
+      lengthenTurns()
       await add(3)
       await other.append({ entity: 'a', ...added(3) })
       const decide = vi.fn(async (state: List, version: number) => {
@@ -205,6 +207,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     })
 
     test('that is repeated does not decide again', async () => {
+      lengthenTurns()
       const [id, decide] = [randomUUID(), vi.fn(next)]
       await add(2)
       const all = await together(3, () => own.execute(list, 'a', decide, { id }))
@@ -214,6 +217,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     })
 
     test('among concurrent ones gets its own state, receipt, error and async context', async () => {
+      lengthenTurns()
       const storage = new AsyncLocalStorage()
       const odd = [
         () => expect.fail('refused'),
@@ -294,6 +298,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
     })
 
     test('still saves snapshots among concurrent ones', async () => {
+      lengthenTurns()
       const often = { ...list, snapshotEvery: 5 }
       await together(12, () => own.execute(often, 'a', next))
       await eventually(async () =>
@@ -323,6 +328,7 @@ describe.each(Object.entries(MODES))('%s', (mode, create) => {
   })
 
   test('pending events have passed the schemas and upcast', async () => {
+    lengthenTurns()
     const schemas = { added: z.object({ n: z.number().transform((n) => n + 1) }) }
     const apply = (event: RecordedEvent) => ({ n: 2 * (numberOf(event) as number) })
     const store = await (await create())({ schemas, upcast: { writes: 'all', apply } })

@@ -279,8 +279,8 @@ test.each(['consume', 'receive'])(
     const relay = await relayTo(port)
     const client = await connected(relay.url, { token })
     await store.append({ entity: 'x', ...JOB, payload: randomBytes(400_000) })
-    relay.set({ bytesPerSecond: 100_000 }, 'down')
-    const options = { leaseMs: 1500, attempts: 1 }
+    relay.set({ bytesPerSecond: 60_000 }, 'down')
+    const options = { leaseMs: 3500, attempts: 1 }
     if (how === 'consume')
       await (await worker(client, undefined, JOB, { ...WORKER, ...options })).consumer.upTo()
     else {

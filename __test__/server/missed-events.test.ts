@@ -133,6 +133,8 @@ test('an acknowledgement covers no loss that has restored the count since it was
 
 test('a node acknowledges no loss that another is about to cause', { tags: 'slow' }, async () => {
   const { a, b } = await twoNodes()
+  // Only the first node applies rules.
+  retentionRules(embeddedContextOf(b.store)).close()
   await withLoss(a.store, 5)
   const { holds } = retentionRules(embeddedContextOf(a.store))
   const spare = holds.spare.bind(holds)

@@ -54,7 +54,8 @@ test.each<[unknown, string]>([
 describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => {
   let postgres: Postgres
   beforeAll(async () => {
-    postgres = await startPostgres()
+    // With statistics, the planner would see that the table is tiny, and use no index.
+    postgres = await startPostgres({ settings: { autovacuum: 'off' } })
   }, 90_000)
   afterAll(() => postgres?.stop(), 60_000)
 
@@ -148,8 +149,9 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
 
   test('last() reads only the end of the index', async () => {
     await as(`${USER}:${PASSWORD}`, newName(), { application_name: 'asking' }).last()
+    // If connecting is slow, the journal opens its other connections too.
     const [sent] = await postgres.query(
-      "SELECT query FROM pg_stat_activity WHERE application_name = 'asking'",
+      "SELECT query FROM pg_stat_activity WHERE application_name = 'asking' AND query LIKE '%FROM tetralog_journal%'",
     )
     const plan = JSON.stringify(await postgres.query(`EXPLAIN ${sent?.query}`, ['shop']))
     expect(plan).toContain('Backward')

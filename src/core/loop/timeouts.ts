@@ -28,6 +28,8 @@ export const TIMEOUTS = {
   projectionReply: 5000,
   /** The longest time that a node stops applying its journal, so that its projections can apply events before they expire. */
   projectionCatchUp: 30_000,
+  /** How long a command may keep others waiting for its lock. After that the next gets it, and the two run concurrently. */
+  commandTurn: 1000,
   /** How long the first use of a fold waits for its record. A load must answer even if the writer does not. */
   needRecord: 1000,
   /** How long an opening reads events to check changed schemas. They may be in a bucket, or need a vault. */

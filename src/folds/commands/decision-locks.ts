@@ -7,11 +7,7 @@ import { perStore } from '../../core/context.js'
 import { offAbort, onAbort } from '../../core/loop/abort.js'
 import { now } from '../../core/loop/platform.js'
 import { systemTime, type Timer } from '../../core/loop/time.js'
-
-/**
- * How long a holder may keep others waiting. After that the next caller gets the lock, and the two run concurrently.
- */
-export const HOLD_MS = 1000
+import { TIMEOUTS } from '../../core/loop/timeouts.js'
 
 /** A caller that asks for a lock. */
 export interface LockRequest {
@@ -47,7 +43,7 @@ export class Turn {
   #callers = 1
   #isOver = false
   #waiting: Waiters | undefined
-  /** Ends the turn after HOLD_MS. It runs only while another caller waits. */
+  /** Ends the turn after `TIMEOUTS.commandTurn`. It runs only while another caller waits. */
   #timer: Timer | undefined
 
   constructor(turns: Map<string, Turn>, key: string, waiting?: Waiters) {
@@ -113,8 +109,9 @@ export class Turn {
   #startTimeout(): void {
     if (this.#begunAt === undefined) return
     // Uses real time. With a frozen fake clock, a caller that waits for its own lock would otherwise hang the test.
-    this.#timer ??= systemTime.after(Math.max(this.#begunAt + HOLD_MS - now(), 0), () =>
-      this.#handOver(),
+    this.#timer ??= systemTime.after(
+      Math.max(this.#begunAt + TIMEOUTS.commandTurn - now(), 0),
+      () => this.#handOver(),
     )
   }
 

@@ -3,7 +3,7 @@
 
 import type { Writer } from '../../core/calls/writer.js'
 import { now } from '../../core/loop/platform.js'
-import { HOLD_MS } from './decision-locks.js'
+import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import { type CommandLock, SharedLock } from './shared-lock.js'
 
 export class LockGroup implements CommandLock {
@@ -42,7 +42,7 @@ export class LockGroup implements CommandLock {
 
   /** Keeps its locks unless they may be about to expire, because rivals could overtake it while it asks again. */
   async afterConflict(isOnNode: boolean): Promise<void> {
-    if (now() - this.#since < HOLD_MS / 2) return
+    if (now() - this.#since < TIMEOUTS.commandTurn / 2) return
     let since: number | undefined
     await this.#request([...this.#keys, ...this.#rivalKeys()], async (lock) => {
       await lock.afterConflict(isOnNode)

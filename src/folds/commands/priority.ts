@@ -4,9 +4,10 @@
 
 import { unlessAborted } from '../../core/loop/abort.js'
 import { systemTime, type Timer } from '../../core/loop/time.js'
+import { TIMEOUTS } from '../../core/loop/timeouts.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
 import { admits } from '../../core/read/patterns.js'
-import { type DecisionLocks, HOLD_MS } from './decision-locks.js'
+import type { DecisionLocks } from './decision-locks.js'
 
 /** Each costs a round trip. A query that names more entities competes with other processes without their locks. */
 const MAX_NAMED = 16
@@ -50,7 +51,7 @@ export class Priority {
     // Two queries that waited for each other's turns would be stuck.
     const busy = locks.heldKeys().filter((key) => !isOfQuery(key) && this.covers(key))
     await Promise.all(busy.map(async (key) => (await locks.acquire(key, signal)).leave()))
-    this.#timer = systemTime.after(HOLD_MS, () => this.end())
+    this.#timer = systemTime.after(TIMEOUTS.commandTurn, () => this.end())
   }
 
   end(): void {
