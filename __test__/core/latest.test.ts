@@ -1,7 +1,8 @@
 // store.latest() with a list of entities.
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Cursor } from '../../src/core/read/reading.js'
 import { rejected } from '../helpers/refusals.js'
-import { eventsOf, onEachBackend } from '../helpers/stores.js'
+import { eventsOf, memoryStore, onEachBackend, testOfWriter } from '../helpers/stores.js'
 
 onEachBackend((make) => {
   test('the newest events come in the order of the names, with undefined for those that have none', async () => {
@@ -63,3 +64,26 @@ onEachBackend((make) => {
     await rejected(() => wrong([]), 'ERR_CLOSED')
   })
 })
+
+testOfWriter(
+  'an entity is found although its event is replaced during the read, as by a rewrap',
+  async () => {
+    const store = await memoryStore()
+    const names = Array.from({ length: 50 }, (_, n) => `person:${n}`)
+    // Large events make the read take several batches.
+    const events = names.map((entity) => ({ entity, fact: 'key', payload: 'x'.repeat(200_000) }))
+    const { lastPosition } = await store.append(events)
+    const { pull } = Cursor.prototype
+    const pulling = vi.spyOn(Cursor.prototype, 'pull')
+    onTestFinished(() => pulling.mockRestore())
+    pulling.mockImplementationOnce(async function (this: Cursor<unknown>) {
+      const items = await pull.call(this)
+      await store.append(events)
+      await store.delete({ fact: 'key' }, { upTo: lastPosition })
+      return items
+    })
+    const found = await store.latest([...names, 'none'])
+    expect(found.map((event) => event?.entity)).toEqual([...names, undefined])
+    expect(found.at(-2)?.version).toBe(1)
+  },
+)

@@ -46,6 +46,9 @@ function latestOfStream(
   return readFirst(session, isCurrent, (limit) => streamSpec(entity, { backwards: true }, limit))
 }
 
+/** Limited, because constant deletions would otherwise keep a call with an unknown entity from ending. */
+const REREADS = 3
+
 /** Returns the newest event of each entity, or undefined for one that has none. */
 export async function readEachLatest<E extends EventType>(
   session: Session,
@@ -54,6 +57,26 @@ export async function readEachLatest<E extends EventType>(
 ): Promise<(RecordedEvent<E> | undefined)[]> {
   session.refuseIfClosed()
   if (entities.length === 0) return []
+  const { native } = session
+  let removals = native.deletionEpoch + native.expiries
+  const events = await readLatestOnce<E>(session, entities, isCurrent)
+  // A read omits what is deleted meanwhile, but does not see what is appended. So it misses an entity whose event was replaced.
+  for (let left = REREADS; left > 0 && events.includes(undefined) && !session.closed; left--) {
+    const before = removals
+    removals = native.deletionEpoch + native.expiries
+    if (removals === before) break
+    const missing = entities.filter((_, nth) => events[nth] === undefined)
+    const again = (await readLatestOnce<E>(session, missing, false)).values()
+    for (const [nth, event] of events.entries()) events[nth] = event ?? again.next().value
+  }
+  return events
+}
+
+async function readLatestOnce<E extends EventType>(
+  session: Session,
+  entities: readonly string[],
+  isCurrent: boolean,
+): Promise<(RecordedEvent<E> | undefined)[]> {
   const cursor = new Cursor(eventRequest<E>(session, { isCurrent }, () => latestSpec(entities)))
   const events = (await cursor.pull()) ?? []
   if (cursor.hasEnded && events.length === entities.length) {
