@@ -406,3 +406,58 @@ test.each([0, 1])(
     expect(await store.load(count, 'sensor')).toEqual({ state: left + 1, version: left + 2 })
   },
 )
+
+describe('a named fold with an unfrozen constant in its state', () => {
+  const [OPEN, PAID] = [{ name: 'open' }, { name: 'paid' }]
+  type Order = { status: typeof OPEN; repeated: number; at?: number }
+  let names = 0
+  const orders = (isPaid: (order: Order) => boolean): Fold<Order> => ({
+    name: `orders-${names++}`,
+    initial: () => ({ status: { ...OPEN }, repeated: 0 }),
+    apply: (order) => ({ status: PAID, repeated: order.repeated + Number(isPaid(order)) }),
+  })
+
+  test('is refused at its second state if it compares with ===, also in a helper', async () => {
+    const fold = orders((order) => order.status === PAID)
+    expect((await stateOf(fold, 'a')).repeated).toBe(2)
+    const { message } = await rejectedArgument(() => store.load(fold, 'b'), 'fold.apply')
+    expect(message).toContain('compare by value')
+  })
+
+  test('is refused at once if it compares with its initial state', async () => {
+    const NONE = { count: 0 }
+    const fold: Fold<typeof NONE> = {
+      name: 'first',
+      initial: () => NONE,
+      apply: (state) => (state === NONE ? { count: 10 } : { count: state.count + 1 }),
+    }
+    await rejectedArgument(() => store.load(fold, 'a'), 'fold.apply')
+  })
+
+  test('is accepted if it compares by value, or has no name', async () => {
+    const byValue = orders((order) => order.status.name === PAID.name)
+    const unnamed = { ...orders((order) => order.status === PAID), name: undefined }
+    for (const fold of [byValue, unnamed, byValue, unnamed])
+      expect((await stateOf(fold, 'a')).repeated).toBe(2)
+  })
+
+  test('is accepted if it reads the time', async () => {
+    let time = 0
+    const fold = { ...orders(() => false), apply: () => ({ status: PAID, repeated: time++ }) }
+    for (const entity of ['a', 'b', 'a']) expect((await stateOf(fold, entity)).status).toBe(PAID)
+  })
+
+  test('may keep and change a payload', async () => {
+    await store.append([1, 2, 3].map((n) => ({ entity: 'c', fact: 'added', payload: { n } })))
+    const fold: Fold<{ status: object; last: { n: number } }> = {
+      name: 'running-total',
+      initial: () => ({ status: OPEN, last: { n: 0 } }),
+      apply(state, { payload }) {
+        const { n } = state.last
+        state.last = payload as { n: number }
+        state.last.n += n
+      },
+    }
+    expect((await stateOf(fold, 'c')).last).toEqual({ n: 6 })
+  })
+})

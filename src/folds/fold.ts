@@ -13,6 +13,7 @@ import { snapshotName } from '../core/validate/text.js'
 import { isUndecryptable } from '../personal/read/undecryptable.js'
 import type { EventType, Fold, RecordedEvent } from '../types/index.js'
 import { resultOfApply } from './apply-event.js'
+import { constantCheckOf } from './constants.js'
 import { type StateKeys, withKeysOf } from './encrypted-states.js'
 import type { FoldInput } from './input.js'
 import type { EventSizes } from './recent-states.js'
@@ -148,11 +149,12 @@ function applyEach<S, E extends EventType>(
   { skipped, requiredFields }: EventRules,
 ): S {
   const check = requiredFields?.check
+  const apply = constantCheckOf(fold)?.apply ?? resultOfApply
   return applyAll(state, events, (last, event) => {
     try {
-      if (check === undefined) return resultOfApply(fold, last, event)
+      if (check === undefined) return apply(fold, last, event)
       checkOnRead(event, check)
-      const next = resultOfApply(fold, last, event)
+      const next = apply(fold, last, event)
       // A fold that has caught the error has skipped the event, so its state is wrong too.
       const refusal = payloadErrorOf(event)
       if (refusal !== undefined) throw refusal
