@@ -2,7 +2,7 @@
 
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { type EventJson, type NewEvent, type Store, uuidFrom } from '../../index.js'
 import { memoryStore } from '../helpers/stores.js'
 
@@ -94,8 +94,12 @@ test('events that an older version has imported are known', async () => {
     { entity: 'order:1', fact: 'placed', id: '71ae5b2b-57af-5d9d-a399-acee9f6f9323' },
     { entity: 'order:2', fact: 'placed', id: '5843c86d-2888-5150-8ad8-61533661f062' },
     { entity: 'door', fact: 'opened', id: '614f0878-3a8d-5f2d-b70b-9ea839d796dd' },
-    { entity: '/shop', fact: 'placed', id: 'fbfb6b37-002a-5a40-a4bc-132d4b8871d2' },
   ])
+  await store.append({
+    entity: '/shop',
+    fact: 'placed',
+    id: 'fbfb6b37-002a-5a40-a4bc-132d4b8871d2',
+  })
   const lines = [
     order(1),
     { ...order(2), payload: { base64: 'AAAA' }, metadata: 3 },
@@ -256,4 +260,29 @@ test('an event without id and time is refused if another file had it at the same
   await expect(importLines(store, day('forced'))).rejects.toThrow(
     /line 2\b.*neither an id nor a time/,
   )
+})
+
+describe('events without id and time at the start of a file', () => {
+  const day = (...facts: string[]) => facts.map((fact) => ({ entity: 'door', fact }))
+
+  test.each([
+    ['goes on differently', day('opened', 'forced')],
+    ['ends sooner', day('opened')],
+  ])('are refused if another file began with them, and this one %s', async (_, lines) => {
+    const store = await memoryStore()
+    await importLines(store, day('opened', 'closed'))
+    await expect(importLines(store, lines)).rejects.toThrow(/line 1\b.*neither an id nor a time/)
+    expect(await store.all().count()).toBe(2)
+  })
+
+  test('are skipped if the same file is imported again, also after it has grown', async () => {
+    const store = await memoryStore()
+    const lines = day('opened', 'closed', 'opened', 'closed')
+    await importLines(store, lines.slice(0, 2))
+    await store.append({ entity: 'door', fact: 'painted' })
+    expect(await importLines(store, lines)).toEqual({ events: 2, skipped: 2 })
+    expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 4 })
+    await store.delete('door')
+    expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 4, deleted: 4 })
+  })
 })

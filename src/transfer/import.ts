@@ -108,7 +108,7 @@ async function importUntil(
       if (size > 0) progress.share = progress.bytes / size
       progress.step()
     }
-    await importer.finish()
+    await importer.end()
   } catch (error) {
     const first = await importer.stop(error)
     if (first instanceof LocatedInputError) throw importRefused(path, first, progress.events === 0)

@@ -8,6 +8,9 @@ import { fromNative, hasCode, TetralogError, withArgumentNamed } from '../core/e
 import { now, wait } from '../core/loop/platform.js'
 import { within } from '../core/loop/time.js'
 import { readEvents } from '../core/read/by-position.js'
+import { rowOfEvent } from '../core/read/event.js'
+import { eventRequest } from '../core/read/event-request.js'
+import { PlainReading } from '../core/read/reading.js'
 import { readEvent } from '../core/read/single-events.js'
 import { isIndexTag } from '../personal/codec/index-tags.js'
 import type { Bytes, NewEvent } from '../types/index.js'
@@ -67,6 +70,8 @@ export class Importer {
   /** The events of the current batch, by id and entity. */
   readonly #ids = new Map<string, ImportedEvent>()
   #appending: Promise<void> = Promise.resolve()
+  /** The last event that was looked up, if it was skipped although it has neither an id nor a time. */
+  #lastSkipped: BatchItem | undefined
 
   /** `head` is the store's newest position when the import starts. */
   constructor(store: StoreContext, head: number) {
@@ -133,6 +138,12 @@ export class Importer {
     await this.#appending
   }
 
+  /** Like `finish()`, at the end of the source. */
+  async end(): Promise<void> {
+    await this.finish()
+    if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped)
+  }
+
   /**
    * Stops after an error, and returns whichever error came first in the file. The events before it are still stored,
    * because a live source will not deliver them again.
@@ -164,11 +175,27 @@ export class Importer {
           await this.#appendNew(items)
           throw refusals[nth]
         }
-        if (isNew(item)) items.push(item)
-        else this.#skip(item.state === DELETED)
+        if (isNew(item)) {
+          if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped)
+          items.push(item)
+        } else this.#skip(item.state === DELETED)
+        this.#lastSkipped = !isNew(item) && lacksIdentity(item.incoming) ? item : undefined
       }
     }
     return this.#appendNew(items)
+  }
+
+  /**
+   * Checks the last of the events that an import has skipped. An earlier import of the same file has ended an append with
+   * it. If that append went on with other events, it came from a file that merely begins in the same way.
+   */
+  async #refuseOtherFile({ incoming: { event }, origin }: BatchItem): Promise<void> {
+    const { session } = this.#store
+    const spec = () => session.specOf([{ entity: [{ exact: event.entity }], id: [event.id] }])
+    const stored = await new PlainReading(eventRequest(session, { decrypt: false }, spec)).first()
+    if (stored === undefined || stored.position > this.#head) return
+    const [batch, row] = rowOfEvent(stored)
+    if (!batch.isLastOfAppend(row)) throw origin.locate(new InputError(NO_IDENTITY))
   }
 
   /** Appends events that are probably not stored. */
@@ -224,7 +251,7 @@ export class Importer {
   async #refusalToSkip(item: BatchItem, followsNew: boolean): Promise<unknown> {
     const { incoming, origin } = item
     // A resumed import skips events only before its first new one.
-    const isDoubtful = incoming.isIdDerived && followsNew && incoming.event.clock === undefined
+    const isDoubtful = followsNew && lacksIdentity(incoming)
     // A derived id is a hash of the content, and what is left of a redacted event cannot be compared.
     if (incoming.isRedacted || (incoming.isIdDerived && !isDoubtful)) return undefined
     try {
@@ -302,6 +329,9 @@ function locatedIn(
 }
 
 const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
+
+const lacksIdentity = ({ isIdDerived, event }: ImportedEvent): boolean =>
+  isIdDerived === true && event.clock === undefined
 
 const ownMetadataOf = ({ event, hasOwnMetadata }: ImportedEvent): unknown =>
   hasOwnMetadata ? event.metadata : undefined

@@ -24,8 +24,8 @@ import type { Convert } from './known-conversions.js'
 import { partLink, StringTable, stringTableAt } from './string-table.js'
 import type { Texts } from './texts.js'
 
-/** The offset of a record's flags, and the flag for an id that the caller supplied. docs/format.md specifies both. */
-const [RECORD_FLAGS, SUPPLIED_ID] = [44, 0x02]
+/** The offset of a record's flags, and two of them. docs/format.md specifies them. */
+const [RECORD_FLAGS, LAST_OF_APPEND, SUPPLIED_ID] = [44, 0x01, 0x02]
 
 const LINK_BYTES = 32
 const UUID_BYTES = 16
@@ -349,7 +349,15 @@ export class EventBatch {
   }
 
   hasGeneratedId(row: number): boolean {
-    return (this.view.getUint8(this.#u32(row + ROW.record) + RECORD_FLAGS) & SUPPLIED_ID) === 0
+    return (this.#recordFlags(row) & SUPPLIED_ID) === 0
+  }
+
+  isLastOfAppend(row: number): boolean {
+    return (this.#recordFlags(row) & LAST_OF_APPEND) !== 0
+  }
+
+  #recordFlags(row: number): number {
+    return this.view.getUint8(this.#u32(row + ROW.record) + RECORD_FLAGS)
   }
 
   previousLink(row: number): Bytes {
