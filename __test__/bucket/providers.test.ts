@@ -74,7 +74,12 @@ test("an erasure says that old versions of the vault's objects remain", {
     encryption: { keys: generateKey(), vault, personal },
   } as never)
   await store.append({ entity: 'ada', fact: 'registered', payload: { name: 'Ada' } })
-  expect(await store.erase('ada')).toEqual({ keys: 1, complete: true, bucketKeepsVersions: true })
+  const reasons = [{ code: 'oldVersions' }]
+  expect(await store.erase('ada')).toMatchObject({ keys: 1, complete: false, reasons })
+  expect(await store.problems()).toMatchObject([{ code: 'ERASURE_INCOMPLETE' }])
+  const accepted = await store.erase('ada', { allowOldVersions: true })
+  expect(accepted).toEqual({ keys: 0, complete: true, bucketKeepsVersions: true })
+  expect(await store.problems()).toEqual([])
 })
 
 test('addressing=virtual puts the bucket into the host name', () => {

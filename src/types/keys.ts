@@ -156,7 +156,7 @@ export interface Erased {
   readonly partlyChecked?: true
   /**
    * Present if a purge has found that the bucket of the vault or the store keeps old versions of deleted objects. They
-   * have the keys or the data until your lifecycle rule removes them. The store cannot see that, so `complete` ignores it.
+   * have the keys or the data until your lifecycle rule removes them.
    */
   readonly bucketKeepsVersions?: true
   /** The receipt for the events in the option `append`, if you passed it. */
@@ -178,6 +178,7 @@ export interface ErasureReason {
    * - `'unreadableStates'`: saved states are in the format of another runtime, so they could not be judged.
    * - `'needsCompaction'`: the files of the store or the vault still have removed data.
    * - `'bucket'`: the bucket of the store or the vault may still have removed data.
+   * - `'oldVersions'`: a bucket with versioning has the keys or removed plaintext in old versions of its objects.
    * - `'journal'`: the store's journal may still have removed plaintext, or the vault's journal has the keys.
    * - `'setAside'`: the folder `damaged/` or `torn/` of the store or the vault has files that may have the data.
    * - `'errorMessages'`: consumers have saved plaintext errors for events of the subjects.
@@ -197,6 +198,7 @@ export interface ErasureReason {
     | 'unreadableStates'
     | 'needsCompaction'
     | 'bucket'
+    | 'oldVersions'
     | 'journal'
     | 'setAside'
     | 'errorMessages'
@@ -241,6 +243,11 @@ export interface EraseOptions<E extends EventType = EventType> {
    * is not complete. Default: `false`.
    */
   readonly allowUnknown?: boolean | undefined
+  /**
+   * Says that a lifecycle rule expires the old versions in a bucket with versioning. The store cannot see that rule, so
+   * without this option, an erasure whose keys remain in such versions is not complete. Default: `false`.
+   */
+  readonly allowOldVersions?: boolean | undefined
 }
 
 /** The options of {@link Store.acceptVault}. */

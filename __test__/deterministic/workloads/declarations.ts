@@ -166,6 +166,7 @@ class DeclarationsRun {
     const result = await store.erase(entity, {
       append: { entity, fact: 'erased' },
       allowUnknown: true,
+      allowOldVersions: true,
     })
     if (result.complete !== (result.reasons === undefined))
       fail('complete contradicts the reasons', entity)

@@ -39,11 +39,16 @@ export async function erase(
   const listed = checkSubjects(given)
   const subjects = [...new Set(listed)]
   // `map()` and `forEach()` pass an index as the second argument.
-  const { append, allowUnknown = false } = readFields(
-    Number.isInteger(options) ? {} : (options ?? {}),
-    'options',
-    ['append', 'allowUnknown'],
-  )
+  const {
+    append,
+    allowUnknown = false,
+    allowOldVersions = false,
+  } = readFields(Number.isInteger(options) ? {} : (options ?? {}), 'options', [
+    'append',
+    'allowUnknown',
+    'allowOldVersions',
+  ])
+  const allowsOldVersions = boolean(allowOldVersions, 'options.allowOldVersions')
   const allowsUnknown = boolean(allowUnknown, 'options.allowUnknown')
   const cache = keysOf(store, ERASE)
   const events = (append === undefined ? [] : [append].flat().map(withErasureTag)) as NewEvent[]
@@ -71,7 +76,7 @@ export async function erase(
       // replaces any snapshot that stays.
       await removeErasedSnapshots(store, subjects).catch(() => {})
       const markKnown = (found: readonly string[]) => inVault(vault.markKnown(found))
-      const erasure = { subjects: listed, unknown, position, markKnown, receipt }
+      const erasure = { subjects: listed, unknown, position, markKnown, receipt, allowsOldVersions }
       const proof = await proveErasure(store, cache.gate, erasure)
       // The caller must get the result even if it cannot be recorded.
       await recordOutcome(store, vault, subjects, proof.reasons ?? []).catch(() => {})

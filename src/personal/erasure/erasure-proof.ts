@@ -30,13 +30,14 @@ export interface Erasure {
   /** Records that this erasure has found events of unknown subjects. A later one cannot, once they are redacted. */
   markKnown(subjects: readonly string[]): Promise<void>
   readonly receipt: Receipt | undefined
+  readonly allowsOldVersions: boolean
 }
 
 /** Never rejects, because the subjects are already erased. */
 export async function proveErasure(
   store: StoreContext,
   gate: VaultGate,
-  { subjects, unknown, position, markKnown, receipt }: Erasure,
+  { subjects, unknown, position, markKnown, receipt, allowsOldVersions }: Erasure,
 ): Promise<Omit<Erased, 'keys'>> {
   const reasons = new Reasons()
   const search = new ReadableSearch(store, subjects)
@@ -55,6 +56,13 @@ export async function proveErasure(
   )
   if (isSearched) addFindings(reasons, store, search)
   addUnpurged(reasons, search, ofStore, ofVault)
+  const hasOldVersions =
+    ofVault?.bucketKeepsVersions || (ofStore?.bucketKeepsVersions && search.hasRemovedPlaintext)
+  if (hasOldVersions && !allowsOldVersions)
+    reasons.add(
+      'oldVersions',
+      'A bucket with versioning keeps the keys or the data in old versions of its objects. Make sure that a lifecycle rule expires those, and call erase() again with allowOldVersions: true.',
+    )
   addUnknownSubjects(reasons, gate, subjects, (one) => unknown.has(one) && !search.found.has(one))
   const found = [...unknown].filter((one) => search.found.has(one))
   await reasons.check('which of its subjects exist', () => markKnown(found))
