@@ -231,6 +231,11 @@ describe.skipIf(!hasPostgres)('a journal in PostgreSQL (needs postgres)', () => 
     await journalAt(url).last()
     expect(await readers()).toEqual(['app'])
     expect(await numbers(guest)).toEqual([1, 2])
+
+    await client.query('ALTER TABLE tetralog_journal ENABLE ROW LEVEL SECURITY')
+    const blind = journalAt(url.replace(`${USER}:${PASSWORD}`, 'app:p'))
+    await expect(blind.last()).rejects.toThrow('row security')
+    expect(await numbers(journalAt(url))).toEqual([1, 2])
   })
 
   test.skipIf(!hasOpenssl)(

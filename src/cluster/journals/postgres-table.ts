@@ -1,5 +1,5 @@
-// Creates the journal's table, refuses one that is being restored, and hides it from the roles through which services
-// like PostgREST publish tables over HTTP.
+// Creates the journal's table, refuses one that is being restored or may hide rows, and hides it from the roles through
+// which services like PostgREST publish tables over HTTP.
 import { RefusedJournalError, reasonOf } from './journal.js'
 import type { PostgresSession, TextRow } from './postgres-session.js'
 
@@ -48,6 +48,8 @@ const EXPOSED = `
 
 const MAY_REVOKE = `SELECT 1 FROM pg_class WHERE oid = to_regclass('tetralog_journal') AND pg_has_role(relowner, 'USAGE')`
 
+const HIDES_ROWS = `SELECT 1 WHERE row_security_active(to_regclass('tetralog_journal'))`
+
 type Run = (text: string) => Promise<TextRow[]>
 
 async function create(run: Run): Promise<void> {
@@ -73,6 +75,11 @@ export async function prepareTable(
   const revoke = (roles: string) => `REVOKE ALL ON tetralog_journal FROM PUBLIC, ${roles}`
   await create(run)
   if ((await run(HAS_KEY)).length === 0) throw new RefusedJournalError(UNFINISHED, FINISH_RESTORE)
+  if ((await run(HIDES_ROWS)).length > 0)
+    throw new RefusedJournalError(
+      'row security on the table tetralog_journal may hide its entries from this role',
+      'As its owner, run ALTER TABLE tetralog_journal DISABLE ROW LEVEL SECURITY.',
+    )
   let roles = await exposed()
   if (roles !== '' && (await run(MAY_REVOKE)).length > 0) {
     // This fails if another node revokes at the same moment, so check the result instead.
