@@ -6,6 +6,7 @@ import { itemKeysOf } from '../cluster/item-macs.js'
 import { NODE_FILE } from '../cluster/node-id.js'
 import { JOURNAL_TIMEOUT_MS } from '../cluster/options.js'
 import { TimeoutJournal } from '../cluster/timeout-journal.js'
+import { removalsOf } from '../core/addon/engine.js'
 import { offAbort, onAbort } from '../core/loop/abort.js'
 import { stringifyJson } from '../core/loop/platform.js'
 import { isServerUrl } from '../remote/rpc/address.js'
@@ -174,7 +175,7 @@ function readCopy(call: CheckCall, name: string): Promise<CopyStatus> {
     }
     const [item, events] = [Math.max(appliedIndex.n, node?.item ?? 0), (await store.head()) + 1]
     const { native } = contextOf(store, 'stats').session
-    const extent = { events, tombstones: native.deletionEpoch + native.expiries }
+    const extent = { events, tombstones: removalsOf(native) }
     const health = {
       running: node !== undefined,
       isBackup: !isServerUrl(name) && !existsSync(join(name, NODE_FILE)),

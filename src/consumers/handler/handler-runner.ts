@@ -1,10 +1,10 @@
 // Delivers events to a handler in the process that owns the consumer. It takes keys from the schedule, calls the
 // handler, and reports each result to the retry policy in `run/retries.ts`.
 
+import { removalsOf } from '../../core/addon/engine.js'
 import { isThenable } from '../../core/loop/thenable.js'
 import { resultBudget } from '../../core/loop/turn-budget.js'
 import { readEvents } from '../../core/read/by-position.js'
-import type { Session } from '../../core/read/session.js'
 import { syncStore } from '../../core/sync.js'
 import { impersonalSummary } from '../../personal/read/impersonal.js'
 import type { HandlerAttempt, KeyUse } from '../../personal/read/key-use.js'
@@ -25,8 +25,6 @@ import { RunningHandlers } from './running-handlers.js'
 
 /** How many slow events are remembered for `handOver()`. */
 const MAX_SLOW_EVENTS = 64
-
-const removalsIn = ({ native }: Session): number => native.deletionEpoch + native.expiries
 
 export class HandlerRunner implements DeliveryStrategy {
   readonly handlers: RunningHandlers
@@ -64,7 +62,7 @@ export class HandlerRunner implements DeliveryStrategy {
     this.handlers = new RunningHandlers(job.context, job.name)
     this.handlers.abandoned.onEnd = consumer.onChange
     this.#failures = new FailureReports(job)
-    this.#removals = { count: removalsIn(job.context.session), upTo: -1 }
+    this.#removals = { count: removalsOf(job.context.session.native), upTo: -1 }
   }
 
   keep(event: RecordedEvent): RecordedEvent {
@@ -171,7 +169,7 @@ export class HandlerRunner implements DeliveryStrategy {
     if (!this.#consumer.gate.mayHaveHeld) return false
     const { session } = this.#job.context
     session.native.catchUpNow()
-    const count = removalsIn(session)
+    const count = removalsOf(session.native)
     if (count !== this.#removals.count) this.#removals = { count, upTo: session.native.newest() }
     return position <= this.#removals.upTo
   }

@@ -57,3 +57,7 @@ export interface Engine
   /** See `Session.pinLog()`. Only a server's log can be replaced under an open store. */
   pinLog?(): () => void
 }
+
+/** Counts the commits that have changed which events can be read: deletions, redactions, undeletions and expiries. */
+export const removalsOf = (engine: Pick<Engine, 'deletionEpoch' | 'expiries'>): number =>
+  engine.deletionEpoch + engine.expiries

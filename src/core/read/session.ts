@@ -53,6 +53,8 @@ export class Session {
   catchUp: ((purpose?: 'read') => Promise<void>) | undefined
   /** Set where reads do not catch up: in a server, which does so once for each request, and to inspect one copy. */
   readsOwnCopy = false
+  /** An earlier result of `removalsOf()`. It saves a read from asking the engine before it begins. */
+  knownRemovals = 0
   /** Set with `useHook()`. */
   hook: PayloadHook | undefined
   readonly health = new Health()

@@ -3,6 +3,7 @@
 // catches up (current.ts).
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
+import { removalsOf } from '../addon/engine.js'
 import { fromNative } from '../errors/errors.js'
 import { withCallerStack } from '../errors/rejection.js'
 import { channels } from '../health/telemetry.js'
@@ -54,29 +55,11 @@ export async function readEachLatest<E extends EventType>(
   session: Session,
   entities: readonly string[],
   isCurrent = false,
+  rereads = REREADS,
 ): Promise<(RecordedEvent<E> | undefined)[]> {
   session.refuseIfClosed()
   if (entities.length === 0) return []
-  const { native } = session
-  let removals = native.deletionEpoch + native.expiries
-  const events = await readLatestOnce<E>(session, entities, isCurrent)
-  // A read omits what is deleted meanwhile, but does not see what is appended. So it misses an entity whose event was replaced.
-  for (let left = REREADS; left > 0 && events.includes(undefined) && !session.closed; left--) {
-    const before = removals
-    removals = native.deletionEpoch + native.expiries
-    if (removals === before) break
-    const missing = entities.filter((_, nth) => events[nth] === undefined)
-    const again = (await readLatestOnce<E>(session, missing, false)).values()
-    for (const [nth, event] of events.entries()) events[nth] = event ?? again.next().value
-  }
-  return events
-}
-
-async function readLatestOnce<E extends EventType>(
-  session: Session,
-  entities: readonly string[],
-  isCurrent: boolean,
-): Promise<(RecordedEvent<E> | undefined)[]> {
+  const { native, knownRemovals } = session
   const cursor = new Cursor(eventRequest<E>(session, { isCurrent }, () => latestSpec(entities)))
   const events = (await cursor.pull()) ?? []
   if (cursor.hasEnded && events.length === entities.length) {
@@ -90,6 +73,15 @@ async function readLatestOnce<E extends EventType>(
     more = await cursor.pull()
   ) {
     for (const event of more) found.set(event.entity, event)
+  }
+  // A read omits what is deleted meanwhile, but does not see what is appended. So it misses an entity whose event was replaced.
+  if (found.size < entities.length && rereads > 0 && !session.closed) {
+    session.knownRemovals = removalsOf(native)
+    if (session.knownRemovals !== knownRemovals) {
+      const missing = entities.filter((entity) => !found.has(entity))
+      for (const event of await readEachLatest<E>(session, missing, false, rereads - 1))
+        if (event !== undefined) found.set(event.entity, event)
+    }
   }
   return entities.map((entity) => found.get(entity))
 }

@@ -6,6 +6,7 @@
 // docs/internals/subscribe.md.
 
 import type { EngineRead } from '../addon/binding.js'
+import { removalsOf } from '../addon/engine.js'
 import { setImmediate } from '../loop/platform.js'
 import { resultBudget } from '../loop/turn-budget.js'
 import type { ReadTurns } from '../read/read-turns.js'
@@ -152,8 +153,7 @@ export class SharedRead implements Waiter {
     // A read for several tokens must not wait for the other work of one of them.
     if (sharers.every((one) => one.turns === turns)) this.#turns = turns
     const { source, hasCold, native } = session
-    const removals = (): number => native.deletionEpoch + native.expiries
-    const before = removals()
+    const before = removalsOf(native)
     this.#cursor = new Cursor({
       session,
       limit: undefined,
@@ -171,6 +171,8 @@ export class SharedRead implements Waiter {
     // After a compaction, the batch would keep replaced files that its followers have already released. Its memory is
     // gone if the program has transferred that of another short read.
     return () =>
-      session.source === source && removals() === before && batch?.bytes.length ? batch : undefined
+      session.source === source && removalsOf(native) === before && batch?.bytes.length
+        ? batch
+        : undefined
   }
 }

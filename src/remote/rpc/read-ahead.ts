@@ -1,6 +1,7 @@
 // Builds a read's next batch before the client asks for it, so that server and client work in parallel.
 
 import type { NativeBatch, NativeRead } from '../../core/addon/binding.js'
+import { removalsOf } from '../../core/addon/engine.js'
 import { now, perProcess } from '../../core/loop/platform.js'
 import type { ReadTurns } from '../../core/read/read-turns.js'
 import type { Session } from '../../core/read/session.js'
@@ -81,7 +82,7 @@ export class ReadAhead {
   /** Returns NaN, which never compares equal, if another process's changes cannot be read without waiting. */
   #hidings(): number {
     const { native } = this.#session
-    return native.catchUpNow() ? native.deletionEpoch + native.expiries : Number.NaN
+    return native.catchUpNow() ? removalsOf(native) : Number.NaN
   }
 }
 

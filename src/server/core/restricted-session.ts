@@ -3,6 +3,7 @@
 
 import type { NativeRead, NativeStore } from '../../core/addon/binding.js'
 import type { Engine } from '../../core/addon/engine.js'
+import { removalsOf } from '../../core/addon/engine.js'
 import { SPEC_KIND } from '../../core/addon/layouts.js'
 import { fromData, toData } from '../../core/errors/error-data.js'
 import { forbiddenIfLimited, fromNative, TetralogError } from '../../core/errors/errors.js'
@@ -55,7 +56,7 @@ export class RestrictedSession extends Session {
   async fingerprintOf(entity: string, version: number): Promise<string | undefined> {
     const { addon } = this.#whole
     const { packed, hasScopes } = this.restriction
-    if (!hasScopes && addon.deletionEpoch + addon.expiries === 0 && !addon.hasLost) return undefined
+    if (!hasScopes && removalsOf(addon) === 0 && !addon.hasLost) return undefined
     const { intact, hash } = await this.turns
       .run(() => addon.fingerprint(narrowed(streamSpec(entity, {}, version + 1), packed)))
       .then((json) => parseJson(json) as { intact: number; hash: string }, throwWithoutNames)

@@ -7,6 +7,7 @@
 
 import { staleCopy } from '../../cluster/errors.js'
 import { CLUSTER_STATS } from '../../cluster/interface/calls.js'
+import { removalsOf } from '../../core/addon/engine.js'
 import type { StoreContext } from '../../core/context.js'
 import { describe } from '../../core/errors/describe.js'
 import { invalidArgument } from '../../core/errors/errors.js'
@@ -71,7 +72,7 @@ export class SessionReads {
     const { session } = this.#context
     if (session.closed) return { events: 0, deletions: 0 }
     const { native } = session
-    return { events: native.newest() + 1, deletions: native.deletionEpoch + native.expiries }
+    return { events: native.newest() + 1, deletions: removalsOf(native) }
   }
 
   get isFollowing(): boolean {

@@ -1,8 +1,10 @@
 // ETags and conditional requests. An ETag is the version of an entity. A read adds the number of tombstones, if there are any,
 // because a deletion or redaction changes a response without changing the version. That number would reveal the deletions of
 // other tenants, so for a limited token it is replaced by a hash of the restriction and of what was removed from the stream.
+
 import { hash } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
+import { removalsOf } from '../../core/addon/engine.js'
 import { describe } from '../../core/errors/describe.js'
 import { hasCode, invalidArgument } from '../../core/errors/errors.js'
 import { contextOf, type Store } from '../../store.js'
@@ -22,8 +24,7 @@ export async function etagOf(store: Store, entity: string): Promise<{ etag?: str
       const seen = `${session.restriction.digest} ${await session.fingerprintOf(entity, version)}`
       return { etag: `"${version}.${hash('sha256', seen, 'buffer').readBigUInt64LE()}"` }
     }
-    const { deletionEpoch, expiries } = session.native
-    const tombstones = deletionEpoch + expiries
+    const tombstones = removalsOf(session.native)
     return { etag: tombstones === 0 ? `"${version}"` : `"${version}.${tombstones}"` }
   } catch (error) {
     // Leave these errors to the read itself, which may end before the damage and has its own rules for names.

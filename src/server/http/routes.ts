@@ -1,6 +1,7 @@
 // The table of all routes, with the permission that each needs. Routing, the OpenAPI document, docs/reference/routes.md and
 // the permission test are derived from it. RPC and gRPC authorise each of their calls again.
 
+import { removalsOf } from '../../core/addon/engine.js'
 import { describe } from '../../core/errors/describe.js'
 import { within } from '../../core/loop/time.js'
 import { suggest } from '../../core/validate/suggestion.js'
@@ -76,9 +77,9 @@ export const ROUTES: readonly Route[] = [
         undefined,
       )
       const stats = await store.stats()
-      const { deletionEpoch, expiries } = contextOf(store, 'stats').session.native
+      const tombstones = removalsOf(contextOf(store, 'stats').session.native)
       const { id, readOnly, damage } = store
-      exchange.json(200, { id, ...stats, readOnly, damage, tombstones: deletionEpoch + expiries })
+      exchange.json(200, { id, ...stats, readOnly, damage, tombstones })
     },
   },
   {
