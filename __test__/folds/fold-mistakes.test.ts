@@ -1,6 +1,6 @@
 // The mistakes in a fold that the store finds, and the correct folds that resemble them.
-import { beforeEach, describe, expect, test, vi } from 'vitest'
-import type { Fold, Store } from '../../index.js'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { type Fold, generateKey, Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejectedArgument } from '../helpers/refusals.js'
@@ -434,6 +434,18 @@ describe('a named fold with an unfrozen constant in its state', () => {
     await rejectedArgument(() => store.load(fold, 'a'), 'fold.apply')
   })
 
+  test('is refused if a copy makes it throw, however often it is tried', async () => {
+    const fold: Fold<Order> = {
+      name: 'guarded',
+      initial: () => ({ status: OPEN, repeated: 0 }),
+      apply(order) {
+        if (order.status !== OPEN) throw new Error('The order is closed.')
+      },
+    }
+    for (let nth = 0; nth < 2000; nth++)
+      await rejectedArgument(() => store.load(fold, 'a'), 'fold.apply')
+  })
+
   test('is accepted if it compares by value, or has no name', async () => {
     const byValue = orders((order) => order.status.name === PAID.name)
     const unnamed = { ...orders((order) => order.status === PAID), name: undefined }
@@ -442,9 +454,25 @@ describe('a named fold with an unfrozen constant in its state', () => {
   })
 
   test('is accepted if it reads the time', async () => {
-    let time = 0
-    const fold = { ...orders(() => false), apply: () => ({ status: PAID, repeated: time++ }) }
-    for (const entity of ['a', 'b', 'a']) expect((await stateOf(fold, entity)).status).toBe(PAID)
+    await store.append(eventsOf('c', 500))
+    for (const time of [Date.now, () => performance.now()]) {
+      const fold = { ...orders(() => false), apply: () => ({ status: PAID, repeated: time() }) }
+      for (const entity of ['a', 'c']) expect((await stateOf(fold, entity)).status).toEqual(PAID)
+    }
+  })
+
+  test('is accepted in a store with upcast and encryption', async () => {
+    const upcast = { writes: { added: ['n'] }, apply: () => ({ n: 2 }) }
+    const personal = { added: { subject: 'entity' } }
+    const other = await Store.memory({ upcast, encryption: { keys: generateKey(), personal } })
+    onTestFinished(() => other.close())
+    await other.append([1, 2].map((old) => ({ entity: 'c', fact: 'added', payload: { old } })))
+    const fold: Fold<Order> = {
+      name: 'converted',
+      initial: () => ({ status: OPEN, repeated: 0 }),
+      apply: (order, { payload }) => ({ ...order, repeated: order.repeated + payload.n }),
+    }
+    expect((await other.load(fold, 'c')).state.repeated).toBe(4)
   })
 
   test('may keep and change a payload', async () => {

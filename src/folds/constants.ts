@@ -7,7 +7,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { contentsOf, isObject } from '../core/codec/contents.js'
 import { invalidArgument } from '../core/errors/errors.js'
-import { perProcess } from '../core/loop/platform.js'
+import { dateNow, perProcess } from '../core/loop/platform.js'
+import { asStored, isStoredEvent } from '../core/read/event.js'
 import type { EventType, Fold, RecordedEvent } from '../types/index.js'
 import { resultOfApply } from './apply-event.js'
 import { cloneToFold } from './cloning.js'
@@ -26,16 +27,28 @@ class ConstantCheck {
   readonly apply: typeof resultOfApply = (fold, state, event) => {
     if (this.left <= 0) return resultOfApply(fold, state, event)
     for (const { object } of sharedObjectsOf(fold)) this.#constants.add(object)
+    const { left } = this
     const before = this.#objectsIn(state)
     const hasConstant = before.values().some((object) => this.#constants.has(object))
-    const copy = hasConstant && this.left > 0 ? cloneToFold(state) : undefined
+    const copy =
+      hasConstant && this.left > 0 && isStoredEvent(event) ? cloneToFold(state) : undefined
     const spare = copy && cloneToFold(state)
-    const first = copy && resultFor(fold, copy.state, event)
+    const startedAt = dateNow()
     const result = resultOfApply(fold, state, event)
     const next = result === undefined ? state : result
-    // A result that depends on the time differs between the copies too.
-    if (first && spare && !isDeepStrictEqual(first.state, next))
-      if (isDeepStrictEqual(first, resultFor(fold, spare.state, event))) throw refusal(fold)
+    if (copy && spare) {
+      const outcome = outcomeOf(fold, copy.state, event)
+      // A result that is random, or that depends on the time, proves nothing.
+      const isProven =
+        !isDeepStrictEqual(outcome, next) &&
+        isDeepStrictEqual(outcome, outcomeOf(fold, spare.state, event)) &&
+        dateNow() === startedAt
+      if (isProven) {
+        // Retries must not use up the check.
+        this.left = left
+        throw refusal(fold)
+      }
+    }
     for (const object of this.#objectsIn(next).difference(before))
       (this.#added.has(object) ? this.#constants : this.#added).add(object)
     return result
@@ -49,19 +62,19 @@ class ConstantCheck {
   }
 }
 
-/** Applies a copy of an event, whose payload `apply` may keep and change. Returns undefined if that proves nothing. */
-function resultFor<S, E extends EventType>(
+const THROWN = Symbol('thrown')
+
+/** Returns the next state. The event is decoded again, because `apply` may keep and change its payload. */
+function outcomeOf<S, E extends EventType>(
   fold: Fold<S, E>,
   state: S,
   event: RecordedEvent<E>,
-): { readonly state: unknown } | undefined {
+): unknown {
   try {
-    const payload = cloneToFold(event.payload)
-    if (payload === undefined) return undefined
-    const result = fold.apply(state, { ...event, payload: payload.state })
-    return { state: result === undefined ? state : result }
+    const result = fold.apply(state, asStored(event) as RecordedEvent<E>)
+    return result === undefined ? state : result
   } catch {
-    return undefined
+    return THROWN
   }
 }
 
