@@ -82,6 +82,24 @@ test("an erasure says that old versions of the vault's objects remain", {
   expect(await store.problems()).toEqual([])
 })
 
+test("the old versions of a store's plaintext are remembered", { tags: 'slow' }, async () => {
+  const { bucket } = await startProvider({ isVersioned: true })
+  const path = temporaryFolder()
+  const plain = await openStore(path, { bucket })
+  await plain.append({ entity: 'ada', fact: 'registered', payload: { name: 'Ada' } })
+  await plain.delete('ada')
+  await plain.compact({ purgeBucket: true })
+  await plain.close()
+  const personal = { registered: { subject: 'entity' } }
+  const vault = await openStore(temporaryFolder())
+  const encryption = { keys: generateKey(), vault, vaultIsBackedUp: true, personal }
+  const store = await openStore(path, { bucket, encryption } as never)
+  for (const _ of [1, 2]) {
+    const { reasons } = await store.erase('ada', { allowUnknown: true })
+    expect(reasons).toMatchObject([{ code: 'oldVersions' }])
+  }
+})
+
 test('addressing=virtual puts the bucket into the host name', () => {
   const at = (host: string) =>
     checkLocation(

@@ -28,6 +28,8 @@ export interface BucketRecord {
    * store.
    */
   readonly isRoutine?: boolean | undefined
+  /** Whether a purge has found that the bucket keeps old versions of deleted objects. */
+  readonly keepsVersions?: boolean | undefined
   /** The previous bucket and its pending purge, which are kept in case the store returns to that bucket. */
   readonly former?: Pick<BucketRecord, 'url' | 'purge' | 'isRoutine'> | undefined
   /** The directory's copy of the settings that its bucket records. See bucket/recorded-settings.ts. */

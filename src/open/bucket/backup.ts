@@ -84,7 +84,6 @@ function acceptedBy(accepted: string, record: BucketRecord): BucketRecord {
 
 class ThreadBackup implements BucketBackup {
   formerUrl: string | undefined
-  keepsVersions = false
   readonly #context: WriterContext
   readonly #location: BucketSettings['location']
   readonly #settings: UploadSettings
@@ -274,10 +273,16 @@ class ThreadBackup implements BucketBackup {
       return { number, endsHistory, mark: await removalMark(this.#context), purgedMark }
     }
     const purged = this.#recording.run(describe).then(async (purge) => {
-      this.keepsVersions = await this.#worker.link.call('purge', purge)
+      const keepsVersions = await this.#worker.link.call('purge', purge)
+      if (keepsVersions !== this.keepsVersions)
+        await this.#recording.run(() => this.#write({ keepsVersions }))
     })
     purged.catch(() => {})
     return purged
+  }
+
+  get keepsVersions(): boolean {
+    return this.#record.keepsVersions === true
   }
 
   async #write(change: Partial<BucketRecord>): Promise<void> {

@@ -50,6 +50,7 @@ export async function proveErasure(
     search.run(
       ofStore === undefined ||
         ofStore.hasFormerBucket ||
+        ofStore.bucketKeepsVersions ||
         (ofStore.bucket ?? ofStore.journalUntil) !== undefined,
       ofStore?.hasCopies !== false,
     ),
