@@ -1,5 +1,5 @@
 // The mistakes in a fold that the store finds, and the correct folds that resemble them.
-import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Fold, generateKey, Store } from '../../index.js'
 import { given } from '../../src/testing/index.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
@@ -464,8 +464,9 @@ describe('a named fold with an unfrozen constant in its state', () => {
   test('is accepted in a store with upcast and encryption', async () => {
     const upcast = { writes: { added: ['n'] }, apply: () => ({ n: 2 }) }
     const personal = { added: { subject: 'entity' } }
-    const other = await Store.memory({ upcast, encryption: { keys: generateKey(), personal } })
-    onTestFinished(() => other.close())
+    await using vault = await Store.memory()
+    const encryption = { keys: generateKey(), vault, personal }
+    await using other = await Store.memory({ upcast, encryption })
     await other.append([1, 2].map((old) => ({ entity: 'c', fact: 'added', payload: { old } })))
     const fold: Fold<Order> = {
       name: 'converted',

@@ -7,7 +7,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { contentsOf, isObject } from '../core/codec/contents.js'
 import { invalidArgument } from '../core/errors/errors.js'
-import { dateNow, perProcess } from '../core/loop/platform.js'
+import { perProcess } from '../core/loop/platform.js'
 import { asStored, isStoredEvent } from '../core/read/event.js'
 import type { EventType, Fold, RecordedEvent } from '../types/index.js'
 import { resultOfApply } from './apply-event.js'
@@ -33,22 +33,16 @@ class ConstantCheck {
     const copy =
       hasConstant && this.left > 0 && isStoredEvent(event) ? cloneToFold(state) : undefined
     const spare = copy && cloneToFold(state)
-    const startedAt = dateNow()
+    const outcome = copy && outcomeOf(fold, copy.state, event)
     const result = resultOfApply(fold, state, event)
     const next = result === undefined ? state : result
-    if (copy && spare) {
-      const outcome = outcomeOf(fold, copy.state, event)
-      // A result that is random, or that depends on the time, proves nothing.
-      const isProven =
-        !isDeepStrictEqual(outcome, next) &&
-        isDeepStrictEqual(outcome, outcomeOf(fold, spare.state, event)) &&
-        dateNow() === startedAt
-      if (isProven) {
+    // One copy comes before the state and one after it, so a result that depends on the time differs between them too.
+    if (spare && !isDeepStrictEqual(outcome, next))
+      if (isDeepStrictEqual(outcome, outcomeOf(fold, spare.state, event))) {
         // Retries must not use up the check.
         this.left = left
         throw refusal(fold)
       }
-    }
     for (const object of this.#objectsIn(next).difference(before))
       (this.#added.has(object) ? this.#constants : this.#added).add(object)
     return result
