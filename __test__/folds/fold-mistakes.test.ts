@@ -462,7 +462,7 @@ describe('a named fold with an unfrozen constant in its state', () => {
   })
 
   test('is accepted in a store with upcast and encryption', async () => {
-    const upcast = { writes: { added: ['n'] }, apply: () => ({ n: 2 }) }
+    const upcast = { writes: { added: ['n', 'old'] }, apply: () => ({ n: 2 }) }
     const personal = { added: { subject: 'entity' } }
     await using vault = await Store.memory()
     const encryption = { keys: generateKey(), vault, personal }
@@ -471,7 +471,7 @@ describe('a named fold with an unfrozen constant in its state', () => {
     const fold: Fold<Order> = {
       name: 'converted',
       initial: () => ({ status: OPEN, repeated: 0 }),
-      apply: (order, { payload }) => ({ ...order, repeated: order.repeated + payload.n }),
+      apply: (order, { payload }) => ({ ...order, repeated: order.repeated + Object(payload).n }),
     }
     expect((await other.load(fold, 'c')).state.repeated).toBe(4)
   })
