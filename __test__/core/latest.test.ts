@@ -1,6 +1,6 @@
 // store.latest() with a list of entities.
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { Cursor } from '../../src/core/read/reading.js'
+import { Cursor } from '../../src/core/read/cursor.js'
 import { rejected } from '../helpers/refusals.js'
 import { eventsOf, memoryStore, onEachBackend, testOfWriter } from '../helpers/stores.js'
 

@@ -2,8 +2,8 @@
 
 import type { EventType, RecordedEvent } from '../../types/index.js'
 import type { Confirmation, Selection } from '../payload-hook.js'
+import type { ReadRequest } from './cursor.js'
 import { decodeEvents } from './event.js'
-import type { ReadRequest } from './reading.js'
 import type { Session } from './session.js'
 import type { Window } from './window.js'
 

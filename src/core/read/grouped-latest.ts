@@ -4,9 +4,9 @@
 import type { RecordedEvent } from '../../types/index.js'
 import { hasCode } from '../errors/errors.js'
 import { TickGroups } from '../loop/tick-groups.js'
+import { Cursor } from './cursor.js'
 import { asStored } from './event.js'
 import { eventRequest } from './event-request.js'
-import { Cursor } from './reading.js'
 import type { Session } from './session.js'
 import { latestSpec } from './spec.js'
 

@@ -1,7 +1,7 @@
 // store.positionAt(): finds a position by recorded time.
 
+import { Cursor } from './cursor.js'
 import { eventRequest } from './event-request.js'
-import { Cursor } from './reading.js'
 import type { Session } from './session.js'
 import { allSpec } from './spec.js'
 import type { Window } from './window.js'

@@ -17,6 +17,7 @@ import type { FilterRewriter } from '../payload-hook.js'
 import { strictMethods } from '../validate/arity.js'
 import { clockBound } from '../validate/clock.js'
 import type { CheckedFilter } from './checked-filter.js'
+import { Cursor, type ReadRequest, readAll } from './cursor.js'
 import { eventRequest } from './event-request.js'
 import {
   checkAllTags,
@@ -26,7 +27,7 @@ import {
   checkStrings,
 } from './filter.js'
 import { formatFilters, formatForInspect, type InspectArguments } from './inspection.js'
-import { BaseReading, Cursor, type ReadRequest, readAll } from './reading.js'
+import { BaseReading } from './reading.js'
 import type { Session } from './session.js'
 import { querySpec } from './spec.js'
 import { checkWindow, refuseTwoStarts, type Window } from './window.js'

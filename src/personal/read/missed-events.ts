@@ -4,8 +4,8 @@
 
 import { declarationChanged } from '../../core/errors/errors.js'
 import type { CheckedFilter } from '../../core/read/checked-filter.js'
+import { Cursor } from '../../core/read/cursor.js'
 import { eventRequest } from '../../core/read/event-request.js'
-import { Cursor } from '../../core/read/reading.js'
 import type { Session } from '../../core/read/session.js'
 import { readHead } from '../../core/read/single-events.js'
 import { querySpec } from '../../core/read/spec.js'
