@@ -7,6 +7,7 @@ import { encryptingStore, secretOf } from '../helpers/encryption.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import { forceExpiry } from '../helpers/retention.js'
 import {
+  embeddedContextOf,
   eventsOf,
   memoryStore,
   openStore,
@@ -232,6 +233,24 @@ test('a rebuild that needs expired events is refused before its reset, unless it
     expect((await store.consumers.get(partial.consumer))?.missed).toBe(1),
   )
 })
+
+testOfWriter(
+  'a slow start is not refused for events that another process has applied meanwhile',
+  async () => {
+    const { store, database } = await filled()
+    const { session } = embeddedContextOf(store)
+    // A reset calls this after it has found no tables.
+    session.catchUp = async () => {
+      session.catchUp = undefined
+      const other = await counting(store, database)
+      await other.upTo()
+      await expire(store, 'a')
+      await other.close()
+    }
+    await (await counting(store, database)).upTo()
+    expect([await store.stream('a').count(), countsIn(database)]).toEqual([1, { a: 2, b: 1 }])
+  },
+)
 
 test('events that expire before they are applied stop it', async () => {
   allowWarnings(STOPPED)

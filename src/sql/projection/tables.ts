@@ -205,7 +205,12 @@ export class Tables {
     // Catch up first, because another process or node may have just expired events.
     await session.catchUp?.()
     await session.native.head()
-    if (!partial && (await countMissed(session, filters, {})) > 0) throw eventsExpired(name)
+    if (!partial && (await countMissed(session, filters, {})) > 0) {
+      // Another process may have reset the tables since `saved` was read, and applied those events before they expired.
+      const { state: current } = await this.#call(() => this.#target.read())
+      if (current.revision > saved.revision) return
+      throw eventsExpired(name)
+    }
     // Do not compare the checkpoint of an old revision, because a busy process would always have moved it.
     const expected =
       saved.revision === revision
