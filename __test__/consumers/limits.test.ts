@@ -279,6 +279,25 @@ describe.each(KINDS)('the rate limit of %s', (_, kind) => {
   })
 })
 
+test('a lease from before a crash counts for the rate limit until its handler has started', {
+  tags: 'slow',
+}, async () => {
+  const folder = temporaryFolder()
+  const store = await openStore(folder)
+  const copy = Promise.withResolvers<string>()
+  const rateLimit = { max: 1, windowMs: 100 }
+  // With `globalConcurrency`, each lease is saved before its delivery.
+  const limits = { concurrency: 1, globalConcurrency: 2, rateLimit }
+  const options = { ...QUIET, ...limits, distribute: true, leaseMs: 60 * MINUTE }
+  const crash = () => new Promise(() => copy.resolve(copyOf(folder)))
+  await store.append(jobs(2))
+  const worker = await store.consume('c', {}, crash, options)
+  const next = await openStore(await copy.promise)
+  await worker.close({ timeoutMs: 0 })
+  // The saved start leaves the window within this time.
+  expect(await next.consumers.receive('c', { waitMs: 2000 })).toEqual([])
+})
+
 test('an event that crashes its process is parked, however long the rate limit holds it back', async () => {
   const { store, time } = await storeWith(1)
   const rateLimit = { max: 1, windowMs: 120 * MINUTE }

@@ -133,7 +133,7 @@ export class EventLeases {
 
   /** Restores the leases that workers held during the previous run, so that their events are not delivered twice. */
   async inherit(): Promise<void> {
-    const { state, alarms } = this.#consumer
+    const { state, alarms, gate } = this.#consumer
     for (const [position, id, , worker = '', later] of this.#toInherit) {
       const key = await this.#idleKeyAt(position)
       if (key === undefined) {
@@ -141,6 +141,7 @@ export class EventLeases {
         continue
       }
       state.schedule.startOutOfTurn(key, { position })
+      gate.rate?.inherited(key)
       // It is not known when the worker read the event.
       key.readEpoch = 0
       this.#begin(key, id, this.#workers.see({ id: worker }), later === undefined, later)

@@ -67,6 +67,18 @@ export class RateLimiter {
     this.#reserved.left--
   }
 
+  /**
+   * Counts a key that the previous run has taken. Its worker may start it only now, however long ago that was, so it takes
+   * the place of the newest saved start.
+   */
+  inherited(key: Key): void {
+    const newest = this.#starts.findLast(([, count]) => count > 0)
+    this.#taken.add(key)
+    if (newest === undefined) return
+    newest[1]--
+    this.#count--
+  }
+
   /** Undoes `took()`. Otherwise each look at a key that has to wait would cost a new reservation. */
   putBack(key: Key): void {
     if (this.#taken.delete(key)) this.#reserved.left++
