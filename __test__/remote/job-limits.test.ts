@@ -1,12 +1,14 @@
 // Limits, pauses and leased runs among several processes: shared, connected, and on nodes.
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { generateKey, type RecordedEvent, type Store } from '../../index.js'
+import { consumerOwners } from '../../src/consumers/ownership/owners.js'
+import { StartGate } from '../../src/consumers/run/start-gate.js'
 import { RpcClient } from '../../src/remote/rpc/client.js'
 import { MemoryJournal } from '../cluster/memory-journal.js'
 import { gate, nodeOf } from '../cluster/nodes.js'
-import { eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
+import { embeddedContextOf, eventsOf, openStore, temporaryFolder } from '../helpers/stores.js'
 import { allowWarnings } from '../helpers/warnings.js'
 import { eventually, served } from '../server/servers.js'
 import { connected, program } from './processes.js'
@@ -99,6 +101,22 @@ describe.each(Object.entries(PAIRS))('%s', (_, pair) => {
     await worker?.upTo(await stores[0].append(eventsOf('a', 300)))
     expect(seen).toEqual(upTo(300))
   })
+})
+
+test('a node follows a pause whose request has not reached it', async () => {
+  const [a, b] = await PAIRS.nodes()
+  const handle = vi.fn()
+  const consumer = await a.consume('c', {}, handle, { from: 'start' })
+  const reading = vi.spyOn(StartGate.prototype, 'readPause')
+  onTestFinished(() => reading.mockRestore())
+  vi.spyOn(consumerOwners(embeddedContextOf(b)), 'ask').mockResolvedValue(undefined)
+  await b.consumers.pause('c')
+  await eventually(() => expect(reading).toHaveResolved())
+  const receipt = await b.append(jobs(2))
+  await expect(consumer.upTo(receipt, { signal: AbortSignal.timeout(200) })).rejects.toThrow()
+  expect(handle).not.toHaveBeenCalled()
+  await b.consumers.resume('c')
+  await consumer.upTo(receipt)
 })
 
 describe('a connected worker', () => {

@@ -44,6 +44,11 @@ fn concerns_rules(one: &StateValue<'_>) -> bool {
         || one.kind == StateKind::Snapshot && one.value.is_none()
 }
 
+/// Whether a value pauses or resumes a consumer, whose owner must learn of that.
+fn is_pause(one: &StateValue<'_>) -> bool {
+    one.kind == StateKind::Waiting && one.name.starts_with("\0\0")
+}
+
 impl Node<'_> {
     /// Returns the last saved applied index, from which the node resumes. The store may already
     /// have later changes, which are safe to apply again. Returns `None` if there is no index, or
@@ -120,7 +125,7 @@ impl Node<'_> {
             }
             self.commit(&commit)?;
             let is_reported = |one: &&StateValue<'_>| {
-                one.kind == StateKind::Node || !is_own && concerns_rules(one)
+                one.kind == StateKind::Node || !is_own && (concerns_rules(one) || is_pause(one))
             };
             let value =
                 |one: &StateValue<'_>| ChangedValue { kind: one.kind, name: one.name.to_owned() };
