@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
+import { ConsumerOwners } from '../../src/consumers/ownership/owners.js'
 import type { SqlFailure } from '../../src/sql/index.js'
 import { copyOf, filesWith, gate } from '../cluster/nodes.js'
 import { encryptingStore, secretOf } from '../helpers/encryption.js'
@@ -249,6 +250,29 @@ testOfWriter(
     }
     await (await counting(store, database)).upTo()
     expect([await store.stream('a').count(), countsIn(database)]).toEqual([1, { a: 2, b: 1 }])
+  },
+)
+
+testOfWriter(
+  'a standby does not step in for an owner that has not recorded the projection',
+  async () => {
+    const { store, database } = await filled()
+    const [saving, goOn] = [gate(), gate()]
+    const { commit } = ConsumerOwners.prototype
+    const slow = vi.spyOn(ConsumerOwners.prototype, 'commit')
+    onTestFinished(() => slow.mockRestore())
+    slow.mockImplementation(async function (this: ConsumerOwners, ...given) {
+      saving.resolve()
+      await goOn.promise
+      return commit.apply(this, given)
+    })
+    const owner = counting(store, database)
+    await saving.promise
+    const standby = await counting(store, database)
+    const early = standby.upTo(2, { signal: AbortSignal.timeout(2000) })
+    await expect(early.finally(goOn.resolve)).rejects.toThrow()
+    await (await owner).upTo()
+    expect(countsIn(database)).toEqual({ a: 2, b: 1 })
   },
 )
 

@@ -27,6 +27,7 @@ import { ProjectionFailures } from './failures.js'
 import { type LeaseHolder, ProjectionLease, type RunnerStatus } from './lease.js'
 import { MatchChanges } from './match-changes.js'
 import type { ProjectionDefinition } from './options.js'
+import { readTables } from './records.js'
 import type { Replays } from './replays.js'
 import { type Tables, TargetFailure } from './tables.js'
 
@@ -217,7 +218,7 @@ export class Runner implements LeaseHolder {
     if (lease === undefined || (await this.#matches.claim(false))) return 0
     this.#noteBegun?.()
     this.#noteBegun = undefined
-    this.#isSteppingIn = !lease.isHeld && (await this.#isOverdue())
+    this.#isSteppingIn = !lease.isHeld && (await this.#isOverdue()) && (await this.#isKnown(name))
     if (this.isActive && (await this.#matches.claim(true))) return 0
     if (!this.isActive) return this.#standbyPause()
     if (lease.isHeld && !lease.isRecorded) return POLL_MS
@@ -304,6 +305,11 @@ export class Runner implements LeaseHolder {
       this.#advance(isBehind ? this.#tables.position : head, 0)
     }
     return this.#backlog !== undefined && now() - this.#backlog.since >= TIMEOUTS.stepIn
+  }
+
+  /** Whether the owner has saved the projection's record. Until then, no deletion or erasure would know of its rows. */
+  async #isKnown(name: string): Promise<boolean> {
+    return (await readTables(this.#context.state, name).catch(() => undefined)) !== undefined
   }
 
   /** Applies events until the lease is lost, or until something else changes the checkpoint in the database. */
