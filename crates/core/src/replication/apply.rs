@@ -94,8 +94,8 @@ impl Node<'_> {
     /// index after the last change. It is saved if the changes set values, or if `is_due` is set.
     ///
     /// Returns the changed values that the caller must react to: those of the kind `Node`, and
-    /// other nodes' changes that affect retention. After an error, the same changes may be applied
-    /// again.
+    /// other nodes' changes that affect retention or pause a consumer. After an error, the same
+    /// changes may be applied again.
     pub fn apply(
         self,
         changes: &[&[u8]],
