@@ -339,6 +339,15 @@ test('what is a week old is pruned as far as all nodes have it; a node is waited
   await expectEqual(a.store, b.store)
 })
 
+test('a node whose report has aged in an outage of the journal gets the time to report again', async () => {
+  const { a, b } = await twoNodes()
+  for (const { store } of [b, a]) await clusterOf(store).report()
+  const cluster = clusterOf(a.store)
+  await cluster.prune(Date.now() + 31 * DAY_MS)
+  await cluster.report()
+  expect([...cluster.members.reports.keys()]).toContain(clusterOf(b.store).members.id)
+})
+
 test.each([1, 3])(
   'the journal of %i nodes is pruned only as far as a backup has it, and is listed until then',
   async (count) => {

@@ -43,7 +43,7 @@ export class ProcessLocks {
     members.ended = this.#missing.intersection(missedBefore)
     // A temporary directory is never opened again. A silent process that still has its lock is frozen, and stays listed.
     for (const [id, report] of others) {
-      const hasEnded = report.hasLock ? members.ended.has(report.run) : members.isAway(id)
+      const hasEnded = report.hasLock ? members.ended.has(report.run) : members.mayBeForgotten(id)
       if (report.isTemporary && hasEnded && !this.#task.isStopped) await members.forget(id, report)
     }
   }
