@@ -275,6 +275,20 @@ describe('events without id and time at the start of a file', () => {
     expect(await store.all().count()).toBe(2)
   })
 
+  test.each([false, true])(
+    'are refused if they were deleted, and new ones follow (compacted: %s)',
+    async (compacts) => {
+      const store = await memoryStore()
+      await importLines(store, day('opened', 'closed'))
+      await store.delete({ fact: 'opened' })
+      if (compacts) await store.compact()
+      await expect(importLines(store, day('opened', 'forced'))).rejects.toThrow(
+        /line 1\b.*neither an id nor a time/,
+      )
+      expect(await store.all().count()).toBe(1)
+    },
+  )
+
   test('are skipped if the same file is imported again, also after it has grown', async () => {
     const store = await memoryStore()
     const lines = day('opened', 'closed', 'opened', 'closed')

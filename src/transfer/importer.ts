@@ -13,7 +13,7 @@ import { eventRequest } from '../core/read/event-request.js'
 import { PlainReading } from '../core/read/reading.js'
 import { readEvent } from '../core/read/single-events.js'
 import { isIndexTag } from '../personal/codec/index-tags.js'
-import type { Bytes, NewEvent } from '../types/index.js'
+import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
 import { forSchemas } from './exported-payload.js'
 import type { ImportedEvent } from './format.js'
@@ -42,7 +42,7 @@ const idTaken = (difference: string): InputError =>
     'id',
   )
 const NO_IDENTITY =
-  'this event has neither an id nor a time, and an earlier import of other events had an identical one at the same index, so it may or may not be stored. Give the events ids or times'
+  'this event has neither an id nor a time, and an earlier import, perhaps of another file, had an identical one at the same index, so it may or may not be stored. Give the events ids or times'
 
 interface BatchItem {
   readonly incoming: ImportedEvent
@@ -141,7 +141,7 @@ export class Importer {
   /** Like `finish()`, at the end of the source. */
   async end(): Promise<void> {
     await this.finish()
-    if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped)
+    if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped, false)
   }
 
   /**
@@ -176,7 +176,7 @@ export class Importer {
           throw refusals[nth]
         }
         if (isNew(item)) {
-          if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped)
+          if (this.#lastSkipped !== undefined) await this.#refuseOtherFile(this.#lastSkipped, true)
           items.push(item)
         } else this.#skip(item.state === DELETED)
         this.#lastSkipped = !isNew(item) && lacksIdentity(item.incoming) ? item : undefined
@@ -187,15 +187,16 @@ export class Importer {
 
   /**
    * Checks the last of the events that an import has skipped. An earlier import of the same file has ended an append with
-   * it. If that append went on with other events, it came from a file that merely begins in the same way.
+   * it. If that append went on with other events, it came from a file that merely begins in the same way. A deleted
+   * event does not show that, so no new events may follow it.
    */
-  async #refuseOtherFile({ incoming: { event }, origin }: BatchItem): Promise<void> {
+  async #refuseOtherFile({ incoming, origin }: BatchItem, goesOn: boolean): Promise<void> {
+    const { event } = incoming
     const { session } = this.#store
     const spec = () => session.specOf([{ entity: [{ exact: event.entity }], id: [event.id] }])
     const stored = await new PlainReading(eventRequest(session, { decrypt: false }, spec)).first()
-    if (stored === undefined || stored.position > this.#head) return
-    const [batch, row] = rowOfEvent(stored)
-    if (!batch.isLastOfAppend(row)) throw origin.locate(new InputError(NO_IDENTITY))
+    if (stored === undefined ? goesOn : stored.position <= this.#head && !endsAppend(stored))
+      throw origin.locate(new InputError(NO_IDENTITY))
   }
 
   /** Appends events that are probably not stored. */
@@ -326,6 +327,11 @@ function locatedIn(
   const problem = withArgumentNamed(error, (argument) => name + argument.slice(start.length))
   const mistake = new InputError(problem.replace(/\.$/, '').trimStart(), name)
   return { index: Number(index), error: item.origin.locate(mistake) }
+}
+
+function endsAppend(event: RecordedEvent): boolean {
+  const [batch, row] = rowOfEvent(event)
+  return batch.isLastOfAppend(row)
 }
 
 const isNew = ({ state }: FoundItem): boolean => state === UNKNOWN
