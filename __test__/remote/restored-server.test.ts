@@ -4,6 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import type { RecordedEvent, Store } from '../../index.js'
 import { NewestDelivery } from '../../src/consumers/newest-delivery.js'
 import { fromData, unreachable } from '../../src/core/errors/error-data.js'
+import { Cursor } from '../../src/core/read/cursor.js'
 import { rejected } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
 import { relayTo } from '../helpers/test-relay.js'
@@ -24,11 +25,11 @@ const entities = {
 }
 
 /** Connects to a server whose log has one job. `backUp()` is called once the test's readers have started. */
-async function restorable() {
+async function restorable(right: keyof typeof TOKENS = 'append') {
   const [folder, backup, tokens] = [temporaryFolder(), temporaryFolder(), tokensFile()]
   const serving = await server({ folder }, tokens)
   const proxy = await relayTo(serving.port)
-  const store = await connected(proxy.url, { token: TOKENS.append })
+  const store = await connected(proxy.url, { token: TOKENS[right] })
   await store.append(job('kept'))
   async function backUp(): Promise<void> {
     const reader = await openStore(folder, { readOnly: true })
@@ -185,4 +186,26 @@ test('an earlier owner in the restored record is not taken for a second Store', 
   const second = await store.consume('c', JOBS, () => {}, { from: 'start' })
   await second.upTo()
   expect(second.active).toBe(true)
+})
+
+test('latest() finds a replaced event when the restored log has as many deletions again', async () => {
+  const { store, backUp, restore } = await restorable('admin')
+  await backUp()
+  await store.delete('kept')
+  await store.latest(['kept', 'none'])
+  await restore()
+  const names = Array.from({ length: 50 }, (_, n) => `person:${n}`)
+  // Large events make the read take several batches.
+  const events = names.map((entity) => ({ entity, fact: 'key', payload: 'x'.repeat(200_000) }))
+  const { lastPosition } = await store.append(events)
+  const { pull } = Cursor.prototype
+  const pulling = vi.spyOn(Cursor.prototype, 'pull')
+  onTestFinished(() => pulling.mockRestore())
+  pulling.mockImplementationOnce(async function (this: Cursor<unknown>) {
+    const items = await pull.call(this)
+    await store.append(events)
+    await store.delete({ fact: 'key' }, { upTo: lastPosition })
+    return items
+  })
+  expect((await store.latest(names)).map((event) => event?.entity)).toEqual(names)
 })
