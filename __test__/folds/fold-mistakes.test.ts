@@ -490,3 +490,22 @@ describe('a named fold with an unfrozen constant in its state', () => {
     expect((await stateOf(fold, 'c')).last).toEqual({ n: 6 })
   })
 })
+
+test('decide gets a copy from its first call on, so a test sees what it would after a snapshot', async () => {
+  const PAID = { name: 'paid' }
+  const fold: Fold<{ status?: object }> = {
+    name: 'payments',
+    revision: 1,
+    snapshotEvery: 1,
+    initial: () => ({}),
+    apply: () => ({ status: PAID }),
+  }
+  const seen: unknown[] = []
+  const look = () => store.execute(fold, 'order', ({ status }) => void seen.push(status))
+  await store.execute(fold, 'order', () => ({ fact: 'paid' }))
+  await look()
+  await reopen()
+  await look()
+  expect(seen).toEqual([PAID, PAID])
+  expect(seen).not.toContain(PAID)
+})
