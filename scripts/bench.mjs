@@ -36,4 +36,22 @@ const SUITES = {
   },
 }
 
-process.exitCode = await runTask('npm run bench SUITE [-- options]', SUITES, process.argv.slice(2))
+const USAGE = 'npm run bench SUITE [-- options], or npm run bench all'
+
+/** Measures all published figures. A suite that fails does not stop the others, because they take hours. */
+async function runAll() {
+  const lines = []
+  let exitCode = 0
+  for (const name of Object.keys(SUITES).filter((one) => one !== 'beside')) {
+    const startedAt = performance.now()
+    const code = await runTask(USAGE, SUITES, [name])
+    const minutes = ((performance.now() - startedAt) / 60_000).toFixed(1)
+    lines.push(`${name}: ${code === 0 ? 'ok' : 'FAILED'} after ${minutes} minutes`)
+    exitCode ||= code
+  }
+  console.log(`\n${lines.join('\n')}`)
+  return exitCode
+}
+
+const words = process.argv.slice(2)
+process.exitCode = await (words.join() === 'all' ? runAll() : runTask(USAGE, SUITES, words))
