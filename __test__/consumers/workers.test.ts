@@ -1,9 +1,11 @@
 // One worker of `consume()` with `distribute`. remote/workers.test.ts has several.
 import { once } from 'node:events'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { type Consumer, type Delivery, manualTime, Store } from '../../index.js'
+import { RECEIVE, SETTLE } from '../../src/consumers/pull/calls.js'
 import { rejected, rejectedArgument } from '../helpers/refusals.js'
 import {
+  embeddedContextOf,
   eventsOf,
   memoryStore,
   openStore,
@@ -87,6 +89,36 @@ testOfWriter('a worker renews its lease while the handler runs', async () => {
   await worker.close({ timeoutMs: 0 })
   expect(signals[0]?.aborted).toBe(true)
   expect(await store.consumers.receive('c')).toMatchObject([{ attempt: 1 }])
+})
+
+testOfWriter('a worker that is cut off while it checks a late lease uses no attempt', async () => {
+  const time = manualTime()
+  await using store = await Store.memory({ time })
+  await store.append(eventsOf('a', 1))
+  const { writer } = embeddedContextOf(store)
+  const call = writer.call.bind(writer)
+  const [checked, healed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  let isCutOff = false
+  const spy = vi.spyOn(writer, 'call').mockImplementation(async (declaration, ...rest) => {
+    if (isCutOff && declaration.name === SETTLE.name) throw new Error('cut off')
+    const reply = await call(declaration, ...rest)
+    if (declaration.name === RECEIVE.name) await time.advance(0.6 * WORKER.leaseMs)
+    if (declaration.name !== SETTLE.name) return reply
+    isCutOff = true
+    checked.resolve()
+    return healed.promise.then(() => reply)
+  })
+  const attempts: number[] = []
+  const handler = (_: unknown, { attempt }: Delivery) => attempts.push(attempt)
+  const worker = await store.consume('c', {}, handler, { ...WORKER, attempts: 1 })
+  await checked.promise
+  await time.advance(2 * WORKER.leaseMs)
+  const info = await store.consumers.get('c')
+  spy.mockRestore()
+  healed.resolve()
+  expect(info).toMatchObject({ parked: 0, error: expect.stringMatching(/expired/) })
+  await worker.upTo()
+  expect(attempts).toEqual([1])
 })
 
 test('a name changes between workers and a single handler, and a handler may close its consumer', async () => {

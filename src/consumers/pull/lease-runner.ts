@@ -88,7 +88,9 @@ export class LeaseRunner {
     let events: Batch['events']
     try {
       events = await readLeased(context, name, received)
-      for (const lease of leases.slice(0, limit)) lease.isStarted = true
+      // A start that is reported in advance uses an attempt even if it never happens, so only the writer can demand that.
+      for (const [nth, lease] of leases.slice(0, limit).entries())
+        lease.isStarted = grants[nth]?.[3] === true
       // A reply that took long may hold leases that have already expired, and another worker may have handled later
       // events of their keys.
       const isRecent = context.time.now() - askedAt < leaseMs / 2
