@@ -4,8 +4,8 @@ import { isDeepStrictEqual, types } from 'node:util'
 import { deserialize, serialize } from 'node:v8'
 import { isPlainDate } from '../core/codec/plain-date.js'
 
-const { getOwnPropertyDescriptor, getOwnPropertySymbols, getPrototypeOf, hasOwn, isFrozen, keys } =
-  Object
+const { getOwnPropertyDescriptor, getOwnPropertyNames, getOwnPropertySymbols } = Object
+const { getPrototypeOf, hasOwn, isFrozen, keys } = Object
 
 /** How deep the fast scan goes. It does not track visited objects, so a cycle would never end without this limit. */
 const MAX_FAST_DEPTH = 100
@@ -104,8 +104,10 @@ function flawInFields(
   levels: number,
 ): string | undefined {
   if (getOwnPropertySymbols(value).length > 0) return 'it has a member whose key is a symbol'
-  for (const key of keys(value)) {
-    if (getOwnPropertyDescriptor(value, key)?.get !== undefined) return `it has the getter '${key}'`
+  for (const key of getOwnPropertyNames(value)) {
+    const { get, enumerable } = getOwnPropertyDescriptor(value, key) as PropertyDescriptor
+    if (get !== undefined) return `it has the getter '${key}'`
+    if (!enumerable) return `it has the non-enumerable member '${key}'`
     const flaw = flawIn(value[key], value, scan, levels)
     if (flaw !== undefined) return flaw
   }
