@@ -228,7 +228,7 @@ test.each(['shared', 'connected', 'nodes'])(
   },
 )
 
-test("another program's rename keeps a saved state, which a deletion under the new name outdates", async () => {
+test("another program's rename rebuilds a saved state once, and a deletion under the new name outdates it", async () => {
   const path = temporaryFolder()
   let applied = 0
   const fold = {
@@ -248,7 +248,7 @@ test("another program's rename keeps a saved state, which a deletion under the n
   await change({}, (store) => store.append({ entity, ...OLD }))
   expect(await project()).toBe(1)
   await change({ formerly }, (store) => store.append({ entity: 'user:2', ...NEW }))
-  expect([await project(), applied]).toEqual([2, 2])
+  expect([await project(), await project(), applied]).toEqual([2, 2, 3])
   await change({ formerly }, (store) => store.delete('user:2'))
   expect(await project()).toBe(1)
 })

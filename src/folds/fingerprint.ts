@@ -47,15 +47,17 @@ const names = perProcess(() => new Map<string, NameInUse>())
 /** Most folds are created once and reused, so their fingerprints are cached. */
 const known = perProcess(() => new WeakMap<object, KnownFold>())
 /** Stores with different conversions may share a fold, so each conversion has a cache of its own. */
-const knownByUpcast = perProcess(() => new WeakMap<object, WeakMap<object, KnownFold>>())
+const knownByConversion = perProcess(() => new WeakMap<object, WeakMap<object, KnownFold>>())
 const digests = new Map<string, string>()
 
 export function fingerprintOf<S, E extends EventType>(
   fold: Fold<S, E>,
-  { upcast }: Pick<Session, 'upcast'>,
+  { conversions }: Pick<Session, 'conversions'>,
 ): Fingerprint {
+  const { own: upcast, aliases } = conversions
   const { initial, apply, revision, upgrade } = fold
-  const cache = upcast === undefined ? known : cacheOf(upcast)
+  const conversion = aliases ?? upcast
+  const cache = conversion === undefined ? known : cacheOf(conversion)
   const last = cache.get(fold)
   const isSame = last?.apply === apply && last.initial === initial && last.upgrade === upgrade
   if (isSame && last.revision === revision) return last.fingerprint
@@ -63,6 +65,7 @@ export function fingerprintOf<S, E extends EventType>(
   const isBare =
     isPlain(Object.getPrototypeOf(fold)) && Reflect.ownKeys(fold).every((key) => OPTIONS.has(key))
   const parts = [isBare ? undefined : fold, initial, apply, upgrade, upcast]
+  const aliased = conversions.describeAliases((fact) => fold.facts?.includes(fact) ?? true)
   const fingerprint: Fingerprint = {
     shape: shapeOf(fold.initial()),
     hasUpcast: upcast !== undefined,
@@ -70,6 +73,7 @@ export function fingerprintOf<S, E extends EventType>(
       `${initial}\n${apply}\n${upgrade}\n${upcast}\n${isBare ? '' : otherSourceOf(fold)}`,
     ),
     maker: `${instance.id}/${parts.map(serialOf).join('/')}`,
+    ...(aliased !== '' && { aliases: digestOf(aliased) }),
     ...(revision === undefined && { isProvisional: true }),
     ...(fold.decrypt === false && { decrypt: false }),
   }
@@ -78,9 +82,9 @@ export function fingerprintOf<S, E extends EventType>(
   return fingerprint
 }
 
-function cacheOf(upcast: object): WeakMap<object, KnownFold> {
-  if (!knownByUpcast.has(upcast)) knownByUpcast.set(upcast, new WeakMap())
-  return knownByUpcast.get(upcast) as WeakMap<object, KnownFold>
+function cacheOf(conversion: object): WeakMap<object, KnownFold> {
+  if (!knownByConversion.has(conversion)) knownByConversion.set(conversion, new WeakMap())
+  return knownByConversion.get(conversion) as WeakMap<object, KnownFold>
 }
 
 function serialOf(object: object | undefined): number {
@@ -128,6 +132,7 @@ export function differenceOf(saved: SavedHead['madeBy'], own: Fingerprint): stri
   if (saved.decrypt === false && own.decrypt !== false) return 'it was made with decrypt: false'
   if (saved.hasUpcast !== own.hasUpcast)
     return `it was made ${saved.hasUpcast ? 'with' : 'without'} the option upcast of the store`
+  if (saved.aliases !== own.aliases) return 'the store had recorded other renames when it was saved'
   if (saved.source === undefined || saved.source === own.source) return undefined
   const isComparable = own.isProvisional || saved.maker?.startsWith(instance.id)
   return isComparable ? 'a fold with other functions has saved it under the same name' : undefined

@@ -118,7 +118,8 @@ export async function loadState<S, E extends EventType>(
     declarations.personal?.hasUnchecked(input.filters)
   )
     await declarations.whenChecked(input.filters, 'over', bounds.signal)
-  const { native } = context.session
+  const { native, conversions } = context.session
+  const { aliases } = conversions
   const isCorrectable = fold.name !== undefined && input.entity !== undefined
   let stamp = isClient(context.access)
     ? knownStamp(context, 0)
@@ -219,6 +220,9 @@ export async function loadState<S, E extends EventType>(
     }
     loaded.isPartial = hidden !== undefined
   }
+  // A rename has arrived, so the snapshot or the earlier events were read without it.
+  if (conversions.aliases !== aliases)
+    return loadState(context, fold, input, bounds, partial, command)
   // A past state must not replace a newer one, and a partial state must not replace a complete one.
   if (bounds.asOf === undefined && hidden === undefined && !input.skipped?.count)
     keepState(context, fold, input, loaded, count)

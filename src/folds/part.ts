@@ -19,6 +19,7 @@ import { REFUSE_CORRECTED, refuseCorrectedIn } from './corrected.js'
 import { NOTE_NEED, programNeeds } from './needs.js'
 import { projectionRegistry } from './projections/registry.js'
 import { runProjection } from './projections/run-projection.js'
+import { recentStates } from './recent-states.js'
 import { saveProjection, saveState } from './saving.js'
 import { setValues } from './snapshots/set-values.js'
 import { deleteSnapshots } from './snapshots/snapshots.js'
@@ -82,6 +83,9 @@ export const FOLDS: Part = {
   ],
   attach(context) {
     context.queue.needs = programNeeds(context)
+    // A limited token's store shares the conversions of the whole one, and runs no folds.
+    if (context.access.limits === undefined)
+      context.session.conversions.watchAliases(() => recentStates(context).clear())
   },
   attachLimited(context, token) {
     contention.set(context, new OwnContention(contention(token.whole), (key) => ownKey(token, key)))

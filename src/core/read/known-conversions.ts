@@ -4,6 +4,7 @@
 import type { RecordedEvent } from '../../types/index.js'
 import { memberPath } from '../codec/json.js'
 import { invalidArgument } from '../errors/errors.js'
+import { stringifyJson } from '../loop/platform.js'
 import type { CheckedFilter } from './checked-filter.js'
 import type { Conversion } from './conversion.js'
 import {
@@ -32,6 +33,12 @@ export class KnownConversions {
   readonly own: Conversion | undefined
   /** Undefined if payloads are read as they are stored. */
   convert: Convert | undefined
+  /**
+   * The names under which payloads repeat a field, because the record has them and `own` does not rule them out. It is
+   * undefined if there are none, and stays the same object until they change.
+   */
+  aliases: Aliases | undefined
+  readonly #aliasListeners = new Set<() => void>()
   #given: ConversionRecord
   #stored = NO_CONVERSIONS
   #written: readonly WrittenField[] = []
@@ -76,6 +83,17 @@ export class KnownConversions {
   /** Returns the names under which an event may store a field. The first that it has counts. */
   namesOf(fact: string, field: string): readonly string[] {
     return this.#names.get(fact)?.get(field) ?? [field]
+  }
+
+  /** Describes the aliases in the facts that `admits` accepts. The text is empty if they have none. */
+  describeAliases(admits: (fact: string) => boolean): string {
+    return textOf(this.aliases, admits)
+  }
+
+  /** Calls back when `aliases` has changed, which may be during a read. Returns a function that unsubscribes. */
+  watchAliases(listener: () => void): () => void {
+    this.#aliasListeners.add(listener)
+    return () => void this.#aliasListeners.delete(listener)
   }
 
   /** Whether an upcast may write a field in a fact that `admits` accepts. */
@@ -158,8 +176,18 @@ export class KnownConversions {
     this.#names = names
     this.convert =
       allNames.size === 0 ? own : Object.assign(withAliases(own, aliases), { allNames })
+    if (textOf(aliases) === textOf(this.aliases)) return
+    this.aliases = aliases.size === 0 ? undefined : aliases
+    for (const listener of this.#aliasListeners) listener()
   }
 }
+
+const textOf = (aliases: Aliases | undefined, admits = (_: string): boolean => true): string =>
+  [...(aliases ?? [])]
+    .filter(([fact]) => admits(fact))
+    .flatMap(([fact, fields]) => fields.map((names) => stringifyJson([fact, names])))
+    .sort()
+    .join()
 
 const UNFILTERABLE =
   'a filter sees only what is stored: test it in your code, or name the other facts that you mean'

@@ -298,6 +298,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
     })
     let stopWatchingView: (() => void) | undefined
     let stopWatchingLog: (() => void) | undefined
+    let stopWatchingAliases: (() => void) | undefined
     try {
       const saved = await this.#saved.begun
       if (saved !== undefined) this.#adopt(saved)
@@ -306,7 +307,10 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         this.#afterRestore(error, signal),
       )
       stopWatchingView = this.#context.access.onViewChanged?.(() => this.#startRebuild())
-      if (hasErased(this.#content.keys)) this.#startRebuild()
+      stopWatchingAliases = session.conversions.watchAliases(() => {
+        if (this.#saved.isBeforeRename) this.#startRebuild()
+      })
+      if (this.#needsRebuild) this.#startRebuild()
       const progress = onProgress && new CatchUpProgress(await readHead(session), onProgress)
       for (;;) {
         const follower = this.#follower as Follower<E>
@@ -332,7 +336,13 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       stopListening?.()
       stopWatchingView?.()
       stopWatchingLog?.()
+      stopWatchingAliases?.()
     }
+  }
+
+  /** Whether an erasure or a rename has outdated a state while it was being loaded. */
+  get #needsRebuild(): boolean {
+    return hasErased(this.#content.keys) || this.#saved.isBeforeRename
   }
 
   #closedNormally(): StopReason {
@@ -345,7 +355,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
 
   /**
    * Rebuilds a state that has deleted events or an erased subject's data, lacks events, or was built under another token's
-   * limits or before a restore. If the rebuild fails, the projection fails.
+   * limits, or before a restore or a rename. If the rebuild fails, the projection fails.
    */
   #startRebuild(): void {
     const rebuild = async (): Promise<void> => {
@@ -360,7 +370,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
       const mayRetry = (error: unknown) => isTemporary(error) && !signal.aborted
       do {
         this.#adopt(await task.retry(() => this.#saved.rebuild(this.#partial, signal), mayRetry))
-      } while (hasErased(this.#content.keys))
+      } while (this.#needsRebuild)
       this.#rebuilding = undefined
     }
     if (this.#rebuilding !== undefined) return

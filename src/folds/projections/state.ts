@@ -10,6 +10,7 @@ import { bindAsyncContext } from '../../core/loop/context.js'
 import { Mutex } from '../../core/loop/mutex.js'
 import { now } from '../../core/loop/platform.js'
 import { longWait, Task } from '../../core/loop/task.js'
+import { admitsFact } from '../../core/read/patterns.js'
 import { refuseInvalidFilters } from '../../core/read/query.js'
 import { readHead } from '../../core/read/single-events.js'
 import { withheld } from '../../personal/read/impersonal.js'
@@ -98,6 +99,8 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   #cooldownUntil = Number.NEGATIVE_INFINITY
   /** The deletion epoch that the state reflects. */
   #deletionEpoch: number
+  /** Describes the aliases of renamed fields with which the state's events were read. */
+  #aliases = ''
   /** Loads a state in the async context in which the projection was created. */
   readonly #load = bindAsyncContext(loadState<S, E>)
   /** Serialises saves. */
@@ -187,10 +190,12 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   /** Rebuilds the state up to the head, from a saved state that is still valid, or else from the events. */
   async rebuild(partial: boolean, signal: AbortSignal): Promise<StateAtOffset<S>> {
     const { deletionEpoch } = this.#context.session.native
+    const aliases = this.#aliasesNow()
     this.#isRebuilding = true
     const state = await this.#load(this.#context, this.#fold, this.#input, { signal }, partial)
     this.#isRebuilding = false
     this.#deletionEpoch = deletionEpoch
+    this.#aliases = aliases
     this.#unsaved += this.#fold.snapshotEvery ?? DEFAULT_SNAPSHOT_EVERY
     return state
   }
@@ -198,6 +203,16 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
   /** Whether the state reflects all deletions, redactions and undeletions that this process knows of. */
   get isAtEpoch(): boolean {
     return this.#context.session.native.deletionEpoch === this.#deletionEpoch
+  }
+
+  /** Whether the store has recorded or forgotten a rename in the projection's facts since the state was loaded. */
+  get isBeforeRename(): boolean {
+    return this.#aliases !== this.#aliasesNow()
+  }
+
+  #aliasesNow(): string {
+    const admits = (fact: string): boolean => this.filters.some((one) => admitsFact(one, fact))
+    return this.#context.session.conversions.describeAliases(admits)
   }
 
   refreshSoon(): void {
@@ -242,7 +257,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (this.#projection.current().keys !== undefined) return failed(HAS_PLAINTEXT)
     // Events with a deadline expire in any case, and the state is then all that remains of them.
     if (this.#fold.revision === undefined && !request.isDeadline) return failed(HAS_NO_REVISION)
-    if (now() < this.#cooldownUntil || this.#isRebuilding) return TRY_LATER
+    if (now() < this.#cooldownUntil || this.#isRebuilding || this.isBeforeRename) return TRY_LATER
     await this.#save(true)
     return DONE
   }
@@ -274,6 +289,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     }
     do {
       this.#mustRepeatStart = false
+      this.#aliases = this.#aliasesNow()
       const [plain, encrypted] = await read()
       snapshot = newer([plain, encrypted])
       // Only the plain state counts for retention, because an erasure can destroy the encrypted one.
@@ -375,7 +391,7 @@ export class ProjectionState<S, E extends EventType> implements OwnProjection {
     if (this.key === undefined || (count === 0 && !isNeeded) || !this.#maySave || info.readOnly)
       return
     // A saved state would hide from later runs, and from loads, that it lacks events.
-    if (this.#input.skipped?.count || this.#isRebuilding) return
+    if (this.#input.skipped?.count || this.#isRebuilding || this.isBeforeRename) return
     const snapshot = this.#projection.current()
     // Serialise before the first `await`, because the projection keeps applying events.
     const deletionEpoch = this.#deletionEpoch

@@ -54,6 +54,8 @@ export interface FoldFingerprint {
   readonly source?: string
   /** Identifies the process, and those very functions within it. Releases up to 0.4.0 did not record this. */
   readonly maker?: string
+  /** A digest of the names that the store's record of renames has added to the payloads, if it has added any. */
+  readonly aliases?: string
   /** Present if the fold has no revision. */
   readonly isProvisional?: true
   /** Present if encrypted events appeared erased to the fold. */

@@ -1,6 +1,6 @@
 // Takes and compares stamps. A stamp holds the counters of everything except new events that can change a state:
-// deletions, expiries, corrections and reconnections. While the store's stamp equals that of a cached state, only new
-// events can have changed the state. Otherwise outdated.ts has to decide.
+// deletions, expiries, corrections, renames and reconnections. While the store's stamp equals that of a cached state,
+// only new events can have changed the state. Otherwise outdated.ts has to decide.
 import type { StoreContext } from '../../core/context.js'
 import { readHead } from '../../core/read/single-events.js'
 import { decisionLocks } from '../commands/decision-locks.js'
@@ -52,6 +52,6 @@ export const isSameStamp = (one: Stamp, other: Stamp | undefined): boolean =>
   one.correction === other.correction &&
   one.era === other.era
 
-/** Whether the store knows of no deletion, expiry or reconnection since a stamp. */
+/** Whether the store knows of no deletion, expiry, rename or reconnection since a stamp. */
 export const isUndisturbed = (context: StoreContext, stamp: Stamp): boolean =>
   isSameStamp(stamp, knownStamp(context, stamp.correction))
