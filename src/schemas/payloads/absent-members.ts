@@ -1,7 +1,8 @@
 // Finds a member that a payload lacks according to its schema: one that an issue names and that is absent, or one that
 // the schema would add, such as a default. Other issues do not count, because an old event need not meet a limit that
-// was tightened later.
+// was tightened later. A scalar in the place of an object lacks the members that an empty object would lack.
 
+import { isRecord } from '../../core/errors/describe.js'
 import { parseJson, stringifyJson } from '../../core/loop/platform.js'
 import { isUint8 } from '../../core/validate/bytes.js'
 import type { StandardSchemaIssue } from '../../types/index.js'
@@ -16,6 +17,9 @@ type Members = Record<PropertyKey, unknown>
 interface Issue extends StandardSchemaIssue {
   readonly code?: string
   readonly type?: string
+  /** The type that the schema wants. arktype has it in `domain` too, which a description does not replace. */
+  readonly expected?: unknown
+  readonly domain?: unknown
   readonly errors?: readonly (Issue | readonly Issue[])[]
   readonly unionErrors?: readonly { readonly issues: readonly Issue[] }[]
   readonly issues?: readonly Issue[]
@@ -41,8 +45,51 @@ export function absentMember(validator: Validator, payload: unknown): MemberKeys
   if (!verdict.issues) return addedMember(payload, verdict.value)
   return (
     namedIn(verdict.issues, payload) ??
-    addedMember(payload, validator.partialOutput(payload, verdict))
+    addedMember(payload, validator.partialOutput(payload, verdict)) ??
+    behindScalars(validator, verdict.issues, payload)
   )
+}
+
+/** A schema does not name the members of an object in whose place it has found a scalar, so this gives it objects. */
+function behindScalars(
+  validator: Validator,
+  issues: readonly Issue[],
+  payload: unknown,
+): MemberKeys | undefined {
+  const places = issues.filter(takesNoScalar).map(keysOf)
+  const probe = withEmptyObjects(payload, places, 0)
+  return probe === payload ? undefined : absentMember(validator, probe)
+}
+
+const NO_SCALAR = /^(?:(?:an )?object(?: or null)?|record|null|undefined)$/i
+
+/**
+ * An empty object alone cannot show this, because a union may take both an object and a string that is too short for
+ * a newer limit.
+ */
+function takesNoScalar(issue: Issue): boolean {
+  const wanted = issue.domain ?? issue.expected
+  if (typeof wanted === 'string') return NO_SCALAR.test(wanted)
+  const alternatives = alternativesOf(issue)
+  // zod 3 begins the paths of alternatives at the root.
+  const depth = issue.unionErrors ? keysOf(issue).length : 0
+  const isRuledOut = (one: Issue): boolean => keysOf(one).length === depth && takesNoScalar(one)
+  return alternatives.length > 0 && alternatives.every((list) => list.some(isRuledOut))
+}
+
+/** Copies a value, with `{}` for each scalar or list in one of the places. Returns the same value if there is none. */
+function withEmptyObjects(value: unknown, places: readonly MemberKeys[], depth: number): unknown {
+  if (places.some(({ length }) => length === depth) && value !== null && !isRecord(value)) return {}
+  if (!isObject(value)) return value
+  const below = places.filter(({ length }) => length > depth)
+  let copy: Members | undefined
+  for (const [key, own] of Map.groupBy(below, (keys) => keys[depth] as PropertyKey)) {
+    const member = withEmptyObjects(value[key], own, depth + 1)
+    if (member === value[key]) continue
+    copy ??= (Array.isArray(value) ? [...value] : { ...value }) as Members
+    copy[key] = member
+  }
+  return copy ?? value
 }
 
 function namedIn(issues: readonly Issue[], value: unknown): MemberKeys | undefined {
@@ -64,6 +111,16 @@ function namedIn(issues: readonly Issue[], value: unknown): MemberKeys | undefin
 const OTHER_TAG = new Set<unknown>(['invalid_value', 'invalid_literal', 'unit'])
 const OTHER_TYPE = new Set<unknown>(['invalid_type', 'domain'])
 
+/** Returns the issues of each alternative, if an issue is that of a union. */
+function alternativesOf({ code, errors, unionErrors, type, issues }: Issue): (readonly Issue[])[] {
+  const listed = Array.isArray(errors) && code?.endsWith('union') ? errors : undefined
+  return (
+    listed?.map((one) => [one].flat()) ??
+    unionErrors?.map((one) => one.issues) ??
+    (type === 'union' && issues ? [issues] : [])
+  )
+}
+
 /** A value of a union is incomplete if it lacks a member in every alternative that its type and its tags allow. */
 function inUnion(
   issue: Issue,
@@ -71,17 +128,11 @@ function inUnion(
   root: unknown,
   value: unknown,
 ): MemberKeys | undefined {
-  const { errors, unionErrors, type, issues } = issue
-  const listed = Array.isArray(errors) && issue.code?.endsWith('union') ? errors : undefined
-  const alternatives: (readonly Issue[])[] =
-    listed?.map((one) => [one].flat()) ??
-    unionErrors?.map((one) => one.issues) ??
-    (type === 'union' && issues ? [issues] : [])
   // The paths of zod 3 and arktype begin at the root, and the others at the union.
-  const [from, prefix] = unionErrors || issue.code === 'union' ? [root, []] : [value, keys]
+  const [from, prefix] = issue.unionErrors || issue.code === 'union' ? [root, []] : [value, keys]
   const isOfUnion = (one: Issue): boolean => prefix.length + keysOf(one).length === keys.length
   let first: MemberKeys | undefined
-  for (const list of alternatives) {
+  for (const list of alternativesOf(issue)) {
     const isRuledOut = list.some((one) =>
       OTHER_TAG.has(one.code) ? !namedIn([one], from) : OTHER_TYPE.has(one.code) && isOfUnion(one),
     )

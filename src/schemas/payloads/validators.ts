@@ -99,6 +99,8 @@ interface YupError {
   readonly name?: string
   readonly message: string
   readonly path?: string
+  /** `type` is set if the value has another type. */
+  readonly params?: { readonly type?: string }
   readonly inner: readonly YupError[]
 }
 
@@ -112,8 +114,10 @@ function validateYup(schema: LibrarySchema, value: unknown): Validation {
   } catch (thrown) {
     const error = thrown as YupError
     if (error?.name !== 'ValidationError') throw thrown
-    const issues = (error.inner.length > 0 ? error.inner : [error]).map(({ message, path }) => ({
+    const all = error.inner.length > 0 ? error.inner : [error]
+    const issues = all.map(({ message, path, params }) => ({
       message,
+      expected: params?.type,
       path: Array.from((path ?? '').matchAll(YUP_STEP), ([step, index, quoted]) =>
         index === undefined ? (quoted ?? step) : Number(index),
       ),
