@@ -156,6 +156,8 @@ describe.each(['Store', 'client'])('%s', (kind) => {
         ] satisfies [object, string][])
       : []),
     [{ payload: [Object.create({ cents: 1 })] }, 'events[0].payload[0]'],
+    [{ payload: { stock: Object.assign([], { 'sku-1': 3 }) } }, 'events[0].payload.stock'],
+    [{ metadata: Object.assign([], { by: 'ada' }) }, 'events[0].metadata'],
     [{ payload: Buffer.of(255), contentType: 'text/plain' }, 'events[0].payload'],
     [{ clock: 5 }, 'events[0].clock'],
     [{ id: 'order-1' }, 'events[0].id'],
@@ -286,6 +288,49 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       () => all.after(`${second.checkpoint.slice(0, 17)}${'0'.repeat(16)}`).toArray(),
       'ERR_CHECKPOINT_DIVERGED',
     )
+  })
+
+  test('a filter and its parts may have getters, or inherit their keys', async () => {
+    const { api } = await open()
+    await api.append(
+      ['ada', 'bob'].map((name, nth) => ({
+        ...added(name, nth + 1),
+        tags: [name],
+        clock: at(nth),
+      })),
+    )
+    class OfUser {
+      readonly #name = 'ada'
+      get entity(): string {
+        return this.#name
+      }
+    }
+    for (const filter of [
+      new OfUser(),
+      Object.assign(new OfUser(), { clock: { from: at(0) } }),
+      Object.create({ entity: 'ada' }),
+      { entity: [Object.create({ prefix: 'a' })] },
+      { tags: Object.create({ all: ['ada'] }) },
+      { clock: Object.create({ before: at(1) }) },
+    ]) {
+      expect(positions(await api.query(filter).toArray())).toEqual([0])
+      expect(await api.query(filter).fact('added').count()).toBe(1)
+      expect((await api.load(sum, [filter])).state).toBe(1)
+      await api.append(
+        { entity: 'log', fact: 'f', clock: at(9) },
+        { unless: { match: filter, after: 0 } },
+      )
+    }
+  })
+
+  test('a filter refuses a field of a payload that it would ignore', async () => {
+    const { api } = await open()
+    const fields = Object.assign(Object.create({ tenant: 'acme' }), { open: true })
+    for (const [filter, argument] of [
+      [{ payload: fields }, 'filter.payload'],
+      [{ metadata: { order: fields } }, 'filter.metadata.order'],
+    ] as const)
+      await rejected(async () => api.query(filter).count(), 'ERR_INVALID_ARGUMENT', { argument })
   })
 
   test('latest() takes one entity or a list', async () => {

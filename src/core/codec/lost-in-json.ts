@@ -55,8 +55,25 @@ function inheritedFrom(prototype: object): Inherited | undefined {
   return inherited
 }
 
+/** Returns undefined for a plain object or array. */
+function inheritedBy(instance: object): Inherited | undefined {
+  const prototype: object | null = Object.getPrototypeOf(instance)
+  if (prototype === null || prototype === Object.prototype) return undefined
+  if (!examined.has(prototype)) examined.set(prototype, inheritedFrom(prototype))
+  return examined.get(prototype)
+}
+
+const inheritedValue = (instance: object): string | undefined =>
+  inheritedBy(instance)?.values.find((name) => !Object.hasOwn(instance, name))
+
+/** Says why the fields that a filter tests are refused, if it would ignore one of them, and so match too much. */
+export function matchProblem(fields: object): string | undefined {
+  const name = inheritedValue(fields)
+  return name && `inherits '${name}', but a filter tests only own members: pass a plain object`
+}
+
 function lostMembers(instance: object, inherited: Inherited): string | undefined {
-  const value = inherited.values.find((name) => !Object.hasOwn(instance, name))
+  const value = inheritedValue(instance)
   if (value !== undefined) return `its inherited member '${value}'`
   if (inherited.hasPrivateMembers) return 'its private members'
   if (Array.isArray(instance)) {
@@ -69,13 +86,19 @@ function lostMembers(instance: object, inherited: Inherited): string | undefined
   return stored.length === 0 && inherited.hasMethods ? 'all of its content' : undefined
 }
 
+/**
+ * Says why an array is refused, if it has no items but named members. Finding those of any other array would make
+ * writing a typical payload a quarter slower.
+ */
+export function arrayProblem(array: readonly unknown[]): string | undefined {
+  if (array.length > 0 || Object.keys(array).length === 0) return undefined
+  return 'is an array with named members, which JSON would lose: start with {} instead of []'
+}
+
 /** Says why an object without a `toJSON()` is refused, if it is an instance with more data than its own properties. */
 export function instanceProblem(instance: object): string | undefined {
-  const prototype: object | null = Object.getPrototypeOf(instance)
-  if (prototype === null || prototype === Object.prototype) return undefined
-  if (!examined.has(prototype)) examined.set(prototype, inheritedFrom(prototype))
-  const inherited = examined.get(prototype)
+  const inherited = inheritedBy(instance)
   const lost = inherited && lostMembers(instance, inherited)
   if (lost === undefined) return undefined
-  return `is an instance of ${prototype.constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`
+  return `is an instance of ${Object.getPrototypeOf(instance).constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`
 }

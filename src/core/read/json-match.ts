@@ -3,6 +3,7 @@
 import type { ExactNumber, Filter, JsonMatch, Scalar } from '../../types/index.js'
 import { isAmbiguous, isJsonNumber } from '../codec/exact-numbers.js'
 import { isRawJson, memberPath } from '../codec/json.js'
+import { matchProblem } from '../codec/lost-in-json.js'
 import { describe, isRecord } from '../errors/describe.js'
 import { invalidArgument } from '../errors/errors.js'
 import { countValues, withinLimit } from '../limits.js'
@@ -86,6 +87,8 @@ function checkMembers(
   if (depth > MAX_DEPTH) {
     throw invalidArgument(argument, `is nested more than ${MAX_DEPTH} levels deep`)
   }
+  const problem = matchProblem(value)
+  if (problem) throw invalidArgument(argument, problem)
   const keys = Object.keys(value)
   if (keys.length === 0) {
     throw invalidArgument(argument, 'has no members: leave it out to match every event')
