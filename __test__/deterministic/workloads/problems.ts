@@ -4,7 +4,7 @@ import type { Projection, Store } from '../../../index.js'
 import type { Machine, Mode } from '../machines.js'
 import { chance, pick } from '../random.js'
 import { fail, inside, note, sim, sleep } from '../scheduler.js'
-import { World } from '../world.js'
+import { type Failure, World } from '../world.js'
 
 /** How long the lists are watched. That is longer than a node's timeouts, after which it tries again from the start. */
 const WATCHED_MS = 25_000
@@ -42,7 +42,15 @@ export async function problems(mode: Mode): Promise<void> {
     const options = { from: 'start', order, distribute, ...retries } as const
     const consume = async (): Promise<void> => {
       const start = () => store.consume('mails', {}, handle, options)
-      while (!sim.current.isClosing && !(await world.attempt('consume', start))) await sleep(200)
+      for (const process = sim.current; !process.isClosing; await sleep(200)) {
+        const consumer = (await world.attempt('consume', start))?.value
+        if (!consumer) continue
+        // A last save may fail, but nothing else may stop the consumer.
+        return consumer.stopped.catch((error: Failure) => {
+          if (!process.isClosing || !world.excuses(error))
+            fail(`a consumer stops with ${error.code}`, error.message)
+        })
+      }
     }
     void consume()
     world.repeat(300, () => world.attempt('append', () => place(store, 1)))
