@@ -6,14 +6,22 @@ const TASKS = '/proc/self/task'
 /** A thread in any other system call, such as a sleep, will continue by itself. */
 const FUTEX = process.arch === 'arm64' ? '98 ' : '202 '
 const TIMEOUT_MS = 60_000
+const MAIN = `${process.pid}`
 
-const ofNode = new Set(readdirSync(TASKS))
-const helpersOfNode = [...ofNode].filter((id) => id !== `${process.pid}`)
+const helpersOfNode = new Set(readdirSync(TASKS).filter((id) => id !== MAIN))
 const descriptors = new Map<string, { syscall?: number; stat?: number }>()
 const text = Buffer.alloc(48)
 const pause = new Int32Array(new SharedArrayBuffer(4))
 
-const threads = (): string[] => readdirSync(TASKS).filter((id) => !ofNode.has(id))
+const threads = (): string[] =>
+  readdirSync(TASKS).filter((id) => id !== MAIN && !helpersOfNode.has(id))
+
+/** Linux reuses the id of a thread that has ended, so one that was Node's may be the engine's next time. */
+function forget(id: string): void {
+  for (const file of Object.values(descriptors.get(id) ?? {})) closeSync(file)
+  descriptors.delete(id)
+  helpersOfNode.delete(id)
+}
 
 function read(id: string, file: 'syscall' | 'stat'): string {
   const own = descriptors.get(id) ?? {}
@@ -22,7 +30,8 @@ function read(id: string, file: 'syscall' | 'stat'): string {
     own[file] ??= openSync(`${TASKS}/${id}/${file}`, 'r')
     return text.toString('latin1', 0, readSync(own[file], text, 0, text.length, 0))
   } catch {
-    // The thread is ending.
+    // The thread is ending, or has ended.
+    forget(id)
     return ''
   }
 }
@@ -32,8 +41,11 @@ const isWaiting = (id: string): boolean =>
   read(id, 'syscall').startsWith(FUTEX) || read(id, 'stat').includes('(tetralog-free)')
 /** A thread that has been woken still shows its system call until its processor takes it, but its state has changed. */
 const isAsleep = (id: string): boolean => read(id, 'stat').includes(') S ')
-/** A thread of V8 that compiles can hold a lock of the allocator, and a thread of the engine that waits for it looks idle. */
-const isBusy = (id: string): boolean => /\) [RD] /.test(read(id, 'stat'))
+/**
+ * A thread of V8 that compiles can hold a lock of the allocator, and a thread of the engine that waits for it looks idle. A
+ * helper that has ended counts once too, because the listing may have left out a new thread with its id.
+ */
+const isBusy = (id: string): boolean => /^$|\) [RD] /.test(read(id, 'stat'))
 
 /**
  * One look is not enough: a thread can wake one that has been looked at, and block before its own turn comes. It then
@@ -42,12 +54,10 @@ const isBusy = (id: string): boolean => /\) [RD] /.test(read(id, 'stat'))
 function isSettled(): boolean {
   const switches = process.resourceUsage().voluntaryContextSwitches
   const ids = threads()
-  for (const [id, files] of descriptors)
-    if (!ids.includes(id) && !ofNode.has(id) && descriptors.delete(id))
-      for (const file of Object.values(files)) closeSync(file)
+  for (const id of descriptors.keys()) if (!ids.includes(id) && !helpersOfNode.has(id)) forget(id)
   return (
     ids.every(isWaiting) &&
-    !helpersOfNode.some(isBusy) &&
+    !helpersOfNode.values().some(isBusy) &&
     ids.every(isAsleep) &&
     process.resourceUsage().voluntaryContextSwitches === switches &&
     // A listing can miss threads if one ends during it.
