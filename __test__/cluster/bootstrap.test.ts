@@ -348,6 +348,19 @@ test('a node whose report has aged in an outage of the journal gets the time to 
   expect([...cluster.members.reports.keys()]).toContain(clusterOf(b.store).members.id)
 })
 
+test('a node is forgotten only for a silence that this one could hear', async () => {
+  const { a, b } = await twoNodes()
+  for (const { store } of [b, a]) await clusterOf(store).report()
+  const [{ members, replica }, { id }] = [clusterOf(a.store), clusterOf(b.store).members]
+  const laterMs = 3_600_000
+  const { currentAt } = replica
+  const whileCutOff = members.mayBeForgotten(id, Date.now() + laterMs)
+  replica.currentAt += laterMs
+  const whileCurrent = members.mayBeForgotten(id, Date.now() + laterMs)
+  replica.currentAt = currentAt
+  expect([whileCutOff, whileCurrent]).toEqual([false, true])
+})
+
 test.each([1, 3])(
   'the journal of %i nodes is pruned only as far as a backup has it, and is listed until then',
   async (count) => {
