@@ -138,9 +138,9 @@ test.each([true, false])(
         }
         const [path, durability] = [temporaryFolder(), 'none'] as const
         const first = await openStore(path, { durability, formerly, upcast })
+        await first.append([...events, END])
         if (!isOwn) await first.close()
         await using store = isOwn ? first : await openStore(path, { durability })
-        await store.append([...events, END])
         if (hasIndex) await store.indexes.create({ name: 'a', on: 'payload.a' })
         expect((await store.all().toArray()).slice(0, -1).map(({ payload }) => payload)).toEqual(
           events.map(({ fact, payload }) => {

@@ -283,7 +283,7 @@ describe('events without id and time at the start of a file', () => {
       await store.delete({ fact: 'opened' })
       if (compacts) await store.compact()
       await expect(importLines(store, day('opened', 'forced'))).rejects.toThrow(
-        /line 1\b.*neither an id nor a time/,
+        /line 1\b.*has been deleted.*Import only the new events/,
       )
       expect(await store.all().count()).toBe(1)
     },

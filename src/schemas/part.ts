@@ -10,9 +10,14 @@ import { updateIndexes } from '../indexes/managing.js'
 import { declarationRecord } from '../personal/declaring/declaration-record.js'
 import { NOTE_CHECKED_SCHEMAS, SET_SCHEMA_FACTS } from './calls.js'
 import { FORGET_CONVERSIONS, RECORD_CONVERSIONS } from './conversions/calls.js'
+import { programSchemas } from './payloads/payload-schemas.js'
 import { noteCheckedSchemas, setSchemaFacts } from './records.js'
 
 export const SCHEMAS: Part = {
+  attach({ queue, session }) {
+    const schemas = programSchemas(queue)
+    if (schemas !== undefined) schemas.conversions ??= session.conversions
+  },
   handlers: [
     handleOnce(SET_SCHEMA_FACTS, setSchemaFacts),
     handle(NOTE_CHECKED_SCHEMAS, noteCheckedSchemas),

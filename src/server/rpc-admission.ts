@@ -2,12 +2,18 @@
 // arrive packed as bytes, so they need their own code. The other protocols apply the same rules to event objects.
 
 import { eventBounds, payloadsSought } from '../core/addon/binding.js'
-import { APPEND, EVENT } from '../core/addon/layouts.js'
+import { APPEND, EVENT, EVENT_FLAG } from '../core/addon/layouts.js'
 import { ConditionValues } from '../core/append/condition-values.js'
 import { EventPacker } from '../core/append/event-packer.js'
 import { removeGuardToken } from '../core/append/guard.js'
 import { endsOf, hasConditions, joinStaged, refuseAppend, viewOf } from '../core/append/packed.js'
-import { eventsOf, payloadAt, tagsOf, unpack } from '../core/append/packed-events.js'
+import {
+  eventsOf,
+  payloadAt,
+  tagsOf,
+  type UnpackedEvent,
+  unpack,
+} from '../core/append/packed-events.js'
 import type { UncheckedEvent } from '../core/append/payload-checks.js'
 import { schemaInputOf } from '../core/append/payload-checks.js'
 import { withReasons } from '../core/append/receipt.js'
@@ -151,9 +157,10 @@ async function validateAppend(
   const events = await validateEvents(given, schemas, owner)
   if (events.every((event, nth) => event === given[nth])) return append
   if (hasConditions(append)) await refuseChangedValues(append, given, events, owner)
-  // The client may have applied the same schema, or be importing its output. That is harmless unless a second run changes more.
+  // The client may have applied the same schema. That is harmless unless a second run changes more.
   for (const [nth, event] of events.entries()) {
     if (event === given[nth]) continue
+    refuseChangedExport(given[nth] as Buffer, event, schemas, `events[${nth}].payload`)
     const [again] = await validateEvents([event], schemas, owner).catch(() => [event])
     if (again === event) continue
     throw invalidArgument(
@@ -163,6 +170,23 @@ async function validateAppend(
   }
   removeGuardToken(append)
   return joinStaged([append.subarray(0, bounds[0]), ...events, append.subarray(bounds.at(-1))])
+}
+
+/** An import must change nothing, but a client cannot be trusted to store what the schemas would change. */
+function refuseChangedExport(
+  given: Buffer,
+  validated: Buffer,
+  schemas: PayloadSchemas,
+  argument: string,
+): void {
+  if ((given.readUInt8(EVENT.flags) & EVENT_FLAG.exported) === 0) return
+  const payloadOf = ({ payload, contentType }: UnpackedEvent) => schemaInputOf(payload, contentType)
+  const [input, output] = [unpack(given), unpack(validated)]
+  if (schemas.isOnlyRenamed(input.fact, payloadOf(input), payloadOf(output))) return
+  throw invalidArgument(
+    argument,
+    `comes from an export, but the server's schema of '${input.fact}' would strip, add or change a field. Import into the store's directory, which keeps the event as it is`,
+  )
 }
 
 /** Throws if a condition looks for a value that the server's schema has changed. */

@@ -17,7 +17,7 @@ import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
 import { forSchemas } from './exported-payload.js'
 import type { ImportedEvent } from './format.js'
-import { hasMetadata } from './same-metadata.js'
+import { hasContent, hasMetadata } from './same-content.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096
@@ -43,6 +43,8 @@ const idTaken = (difference: string): InputError =>
   )
 const NO_IDENTITY =
   'this event has neither an id nor a time, and an earlier import, perhaps of another file, had an identical one at the same index, so it may or may not be stored. Give the events ids or times'
+const REMOVED =
+  'this event has neither an id nor a time, and an identical one at the same index has been deleted or has expired, so it may come from the same file or from another. Import only the new events, and give them ids or times'
 
 interface BatchItem {
   readonly incoming: ImportedEvent
@@ -82,7 +84,7 @@ export class Importer {
 
   async add(incoming: ImportedEvent, origin: ImportOrigin): Promise<void> {
     const { event, checkpoint } = incoming
-    if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint))) return
+    if (checkpoint !== undefined && (await this.#skipIfStored(checkpoint, incoming, origin))) return
     const key = `${event.id.toLowerCase()} ${event.entity}`
     // The store refuses an append that has an id twice.
     const same = this.#ids.get(key)
@@ -96,13 +98,24 @@ export class Importer {
   }
 
   /** Skips an event, and returns true, if it was exported from this store or from one that this store is a copy of. */
-  async #skipIfStored(checkpoint: string): Promise<boolean> {
+  async #skipIfStored(
+    checkpoint: string,
+    incoming: ImportedEvent,
+    origin: ImportOrigin,
+  ): Promise<boolean> {
     const position = Number(checkpoint.slice(0, 16))
     if (position > this.#head) return false
     const { session } = this.#store
     const event = await readEvent(session, position)
     // A deleted event keeps its position, so its checkpoint can still be compared.
     if ((event?.checkpoint ?? (await session.checkpointAt(position))) !== checkpoint) return false
+    if (event !== undefined) {
+      // The line has been edited, and is another event now.
+      if (event.id !== incoming.event.id.toLowerCase() || event.entity !== incoming.event.entity)
+        return false
+      if (!hasContent(event, incoming))
+        throw origin.locate(idTaken('another fact, payload or metadata'))
+    }
     this.#skip(event === undefined)
     return true
   }
@@ -195,7 +208,8 @@ export class Importer {
     const { session } = this.#store
     const spec = () => session.specOf([{ entity: [{ exact: event.entity }], id: [event.id] }])
     const stored = await new PlainReading(eventRequest(session, { decrypt: false }, spec)).first()
-    if (stored === undefined ? goesOn : stored.position <= this.#head && !endsAppend(stored))
+    if (stored === undefined && goesOn) throw origin.locate(new InputError(REMOVED))
+    if (stored !== undefined && stored.position <= this.#head && !endsAppend(stored))
       throw origin.locate(new InputError(NO_IDENTITY))
   }
 
@@ -225,7 +239,7 @@ export class Importer {
   }
 
   #eventOf(incoming: ImportedEvent): object {
-    return this.#store.queue.schemas ? forSchemas(incoming, this.#store) : incoming.event
+    return forSchemas(incoming, this.#store)
   }
 
   /** Finds out which events have an id that is stored, under either of their ids. */

@@ -5,13 +5,14 @@ import { JsonText } from '../core/codec/json.js'
 import { kindOf } from '../core/codec/payload.js'
 import { isRecord } from '../core/errors/describe.js'
 import { stringifyJson } from '../core/loop/platform.js'
+import { checksumOf, onlyAddsNames } from '../core/read/shown-payload.js'
 import { isUint8 } from '../core/validate/bytes.js'
 import { clockBytes, nsOfClock } from '../core/validate/clock.js'
 import { suggest } from '../core/validate/suggestion.js'
 import { NS_PER_MS } from '../core/validate/time.js'
 import type { Bytes, NewEvent } from '../types/index.js'
 import { isCloudEvent } from './cloud-events.js'
-import { contentIds, hasId } from './content-id.js'
+import { contentIds, hasId, UNPARSED } from './content-id.js'
 import {
   bytesOfBase64,
   clockOfTime,
@@ -92,12 +93,20 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
 /** Returns a line and its text with the stored payload, if it is that of an event that was renamed or upcast. */
 function beforeUpcast(given: Line, json: string | undefined): [Line, string | undefined] {
   if (!isRecord(given.stored) || checkpointOf(given) === undefined) return [given, json]
-  const { stored, payload: _, ...rest } = given
+  const { stored: all, payload: shown, ...rest } = given
+  const { checksum, ...stored } = all as Line
+  const isIntact =
+    checksum === undefined ? onlyAddsNames(shown, stored.payload) : checksum === checksumOf(shown)
+  if (!isIntact && shown !== UNPARSED)
+    throw new InputError(
+      "payload has been edited, but the import takes the one in 'stored': remove that member to import the edited payload",
+      'payload',
+    )
   const line = { ...rest, ...stored }
   if (json === undefined) return [line, stringifyJson(line)]
   // The texts keep all digits of their numbers.
   const texts = memberTexts(json, Object.keys(given))
-  const inner = memberTexts(texts.get('stored') as string, Object.keys(stored as object))
+  const inner = memberTexts(texts.get('stored') as string, Object.keys(stored))
   const members = Object.keys(line).map(
     (name) => `${stringifyJson(name)}:${inner.get(name) ?? texts.get(name)}`,
   )

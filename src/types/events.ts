@@ -304,10 +304,15 @@ export interface EventJson {
   contentType: string
   /** The payload, which is upcast but not decrypted. Bytes are written as `{ base64 }`. */
   payload?: unknown
-  /** Present only if `upcast` has changed the payload. Imports and `verifyLinks()` use this payload instead. */
-  stored?: { payload?: unknown }
+  /**
+   * Present only if `upcast` has changed the payload. Imports and `verifyLinks()` use this payload instead. The `checksum` is that of the other
+   * payload, so that an import can refuse an edit which it would lose.
+   */
+  stored?: { payload?: unknown; checksum?: string }
   /** The metadata. Bytes are written as `{ base64 }`. */
   metadata?: unknown
+  /** Present if the metadata is JSON with a member `base64`, which an import might take for bytes. */
+  metadataIs?: 'json'
   /** Present only if any of the payload, metadata or tags was redacted. */
   redacted?: true
   /** The event's chain hash, in hexadecimal. */

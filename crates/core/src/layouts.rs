@@ -150,6 +150,8 @@ layouts! {
         ID_GIVEN = 2,
         /// Refuses the whole append, like its flag of that name. The header of a large append may have been sent already.
         REFUSED = 4,
+        /// The event is imported from an export, so a server's schemas must not change it. The engine ignores this.
+        EXPORTED = 8,
     }
     /// Kinds of payloads.
     payload_kind: u8 {

@@ -143,6 +143,8 @@ export const EVENT_FLAG = {
   idGiven: 2,
   /** Refuses the whole append, like its flag of that name. The header of a large append may have been sent already. */
   refused: 4,
+  /** The event is imported from an export, so a server's schemas must not change it. The engine ignores this. */
+  exported: 8,
 } as const
 
 /** Kinds of payloads. */

@@ -12,6 +12,7 @@ import { invalidArgument, limitExceeded, PAYLOAD_MAX_BYTES } from '../errors/err
 import { MAX_APPEND_BYTES, MAX_BYTES_OF, MAX_TAGS } from '../limits.js'
 import { parseJson } from '../loop/platform.js'
 import { isStoredEvent } from '../read/event.js'
+import { refuseTwoValues } from '../read/renames.js'
 import type { Session } from '../read/session.js'
 import { isUint8, refuseDetached } from '../validate/bytes.js'
 import { isDateValue, refusedClock, writeDate } from '../validate/clock.js'
@@ -21,7 +22,7 @@ import type { ConditionValues } from './condition-values.js'
 import type { EncodedEvent, EnvelopeWriter, EventEncoder } from './event-encoder.js'
 import { kindOfExpectation, NO_EXPECTATION, refusedExpectation } from './expectation.js'
 import type { PayloadChecks } from './payload-checks.js'
-import { schemaInputOf } from './payload-checks.js'
+import { ExportedPayload, schemaInputOf } from './payload-checks.js'
 import { isJsonType, type SentEvent } from './repeated-payload.js'
 
 // A payload above this size is copied in later turns of the event loop, provided that the append may pause.
@@ -173,9 +174,14 @@ export class EventPacker {
       throw encryptionMissing(this.#path('encrypt'))
     const form = encoder?.formOf(fact as string, encrypt, contentType, this)
     const encrypts = form === 'encrypted'
+    const isExported = given instanceof ExportedPayload
+    const plain = isExported ? given.payload : given
+    const names = this.#store?.session?.conversions.aliases?.get(fact as string)
+    if (isExported) flags |= EVENT_FLAG.exported
+    else if (names) refuseTwoValues(schemaInputOf(given, contentType), names, this.#path('payload'))
     const payload =
       this.#schemas === undefined
-        ? given
+        ? plain
         : this.#validated(entity as string, fact as string, given, contentType, encrypts)
     if (this.#schemas === undefined)
       this.#sought?.refuseLists(fact as string, 'payload', payload, contentType, this)
@@ -198,7 +204,7 @@ export class EventPacker {
     const payloadAt = packer.at
     const sent =
       id !== undefined && this.keepsEvents
-        ? this.#keep(entity, fact, contentType, given)
+        ? this.#keep(entity, fact, contentType, this.#schemas ? given : plain)
         : undefined
     if (encrypts) this.#envelope(payload, kind, header, entity as string, fact as string, sent)
     else {
@@ -519,5 +525,5 @@ function objectTextOf(bytes: Uint8Array): string | undefined {
 
 /** An append queue gets its session after it has created its first packer. */
 export interface ConvertingStore {
-  readonly session?: Pick<Session, 'upcast' | 'onStored'> | undefined
+  readonly session?: Pick<Session, 'upcast' | 'conversions' | 'onStored'> | undefined
 }

@@ -15,6 +15,7 @@ import { isoTime, NS_PER_MS } from '../validate/time.js'
 import type { EnvelopeReader, EventKey } from './batch.js'
 import { type BatchSource, batchOf, type DecodedBatch, type EventBatch } from './batch.js'
 import type { Convert } from './known-conversions.js'
+import { checksumOf, onlyAddsNames } from './shown-payload.js'
 
 const UNREAD = Symbol('unread')
 /** The key under which an event's proxy returns the view behind it. */
@@ -358,8 +359,10 @@ class LogEvent implements EventView<string, unknown, unknown> {
     const payload = isAsRead ? view.payload : view.#storedPayload()
     const json = view.#toObject(payload, view.metadata, hex(view.previousLink))
     const stored = isUpcast ? view.#storedPayload() : payload
-    if (!isDeepStrictEqual(stored, payload))
-      json.stored = stored === undefined ? {} : { payload: plain(stored) }
+    if (isDeepStrictEqual(stored, payload)) return json
+    json.stored = stored === undefined ? {} : { payload: plain(stored) }
+    if (!onlyAddsNames(json.payload, json.stored.payload))
+      json.stored.checksum = checksumOf(json.payload)
     return json
   }
 
@@ -379,6 +382,7 @@ class LogEvent implements EventView<string, unknown, unknown> {
       contentType: this.contentType,
       ...(payload === undefined ? undefined : { payload: plain(payload) }),
       ...(metadata === undefined ? undefined : { metadata: plain(metadata) }),
+      ...(Object.hasOwn(Object(metadata), 'base64') ? { metadataIs: 'json' } : undefined),
       ...(this.redacted ? { redacted: true } : undefined),
       link: hex(this.link),
       previousLink,

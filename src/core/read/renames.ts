@@ -1,6 +1,7 @@
 // The option `formerly`, which renames top-level fields of payloads as they are read. If an event has a field under
 // several names, the first in the list counts.
 
+import { isDeepStrictEqual } from 'node:util'
 import { memberPath } from '../codec/json.js'
 import { describe, isRecord } from '../errors/describe.js'
 import { invalidArgument } from '../errors/errors.js'
@@ -86,3 +87,29 @@ export function underAllNames(payload: unknown, fields: readonly (readonly strin
   }
   return result
 }
+
+/** Refuses a new payload whose readers would disagree, as after a change to one name of a payload that was read with all. */
+export function refuseTwoValues(
+  payload: unknown,
+  fields: readonly (readonly string[])[],
+  argument: string,
+): void {
+  if (Array.isArray(payload)) for (const item of payload) refuseTwoValues(item, fields, argument)
+  if (!isRecord(payload)) return
+  const members = payload as Record<string, unknown>
+  for (const names of fields) {
+    const [first = '', ...others] = givenNames(payload, names)
+    const other = others.find((name) => !isDeepStrictEqual(members[name], members[first]))
+    if (other !== undefined)
+      throw invalidArgument(
+        memberPath(argument, [other]),
+        `differs from '${first}', which is another name of the same field: leave out one of them`,
+      )
+  }
+}
+
+/** Returns those names of a field under which a payload has a value. */
+export const givenNames = (payload: unknown, names: readonly string[]): string[] =>
+  names.filter(
+    (name) => Object.hasOwn(Object(payload), name) && Object(payload)[name] !== undefined,
+  )

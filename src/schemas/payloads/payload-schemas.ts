@@ -26,6 +26,8 @@ import {
 } from '../../core/errors/errors.js'
 import { invariant } from '../../core/errors/invariant.js'
 import type { Conversion } from '../../core/read/conversion.js'
+import type { KnownConversions } from '../../core/read/known-conversions.js'
+import { renamed, underAllNames } from '../../core/read/renames.js'
 import { isSystemEvent } from '../../core/system-events.js'
 import { isUint8 } from '../../core/validate/bytes.js'
 import { suggest } from '../../core/validate/suggestion.js'
@@ -34,6 +36,7 @@ import { withheld } from '../../personal/read/impersonal.js'
 import type { KnownDeclarations } from '../../personal/read/known-declarations.js'
 import type { Schemas } from '../../types/index.js'
 import { absentInOutput, addedMember, keysOf } from './absent-members.js'
+import { validateRenamed } from './renamed-fields.js'
 import { RequiredFields } from './required-fields.js'
 import { withOriginalDigits } from './schema-digits.js'
 import { CheckFailure, type Validator, validatorOf } from './validators.js'
@@ -59,6 +62,8 @@ export class PayloadSchemas implements PayloadChecks {
   readonly requiredFields: RequiredFields | undefined
   /** Identifies the facts that are declared as personal, whose payloads must not be quoted in errors. */
   declarations: KnownDeclarations | undefined
+  /** The renames that the store knows. */
+  conversions: KnownConversions | undefined
   /** A server lowers this to its store's limit. */
   maxPayloadBytes = PAYLOAD_MAX_BYTES
   /** Set in a server whose schemas are those of its program. Its appends must go through `validated()`. */
@@ -136,8 +141,13 @@ export class PayloadSchemas implements PayloadChecks {
     const value = decodePayload(unwrapped(given), contentType, argument)
     if (given instanceof ExportedPayload)
       return exportedToStore(validator, given, value, fact, argument, isEncrypted)
-    const output = outputOf(validator, value, fact, argument, isEncrypted)
-    const absent = absentInOutput(validator, value, output)
+    const validate = (one: unknown) => outputOf(validator, one, fact, argument, isEncrypted)
+    const [input, output] = validateRenamed(
+      this.#withCurrentNames(fact, value),
+      this.conversions?.convert?.allNames?.get(fact),
+      validate,
+    )
+    const absent = absentInOutput(validator, input, output)
     if (absent !== undefined)
       throw invalidArgument(
         memberPath(argument, isEncrypted ? [] : absent),
@@ -158,6 +168,18 @@ export class PayloadSchemas implements PayloadChecks {
     } catch {
       return undefined
     }
+  }
+
+  #withCurrentNames(fact: string, payload: unknown): unknown {
+    const fields = (this.conversion ?? this.conversions?.own)?.renames.get(fact)
+    return fields === undefined ? payload : renamed(payload, fields)
+  }
+
+  /** Whether two payloads differ at most in the names of renamed fields. */
+  isOnlyRenamed(fact: string, one: unknown, other: unknown): boolean {
+    const names = this.conversions?.convert?.allNames?.get(fact) ?? []
+    const asRead = (payload: unknown) => underAllNames(this.#withCurrentNames(fact, payload), names)
+    return isDeepStrictEqual(asRead(one), asRead(other))
   }
 
   #refuseIfTooLarge(payload: unknown, argument: string): void {
