@@ -145,3 +145,20 @@ test('metadata that looks like bytes survives toJSON() and an import', async () 
   await copy.import([{ ...(await store.latest('a'))?.toJSON() } as never])
   expect((await copy.latest('a'))?.metadata).toEqual({ base64: 'AQID' })
 })
+
+test('a schema cannot leave two values under the names of one field', async () => {
+  const folder = temporaryFolder()
+  await (await openStore(folder, { formerly })).close()
+  const schemas = { held: z.looseObject({ quantity: z.string().toLowerCase() }) }
+  const store = await openStore(folder, { schemas })
+  await rejectedArgument(() => store.append(held({ seats: 'X' })), 'events[0].payload.seats')
+})
+
+test('a store recognises its own event after JSON.stringify() has changed its numbers', async () => {
+  const store = await memory()
+  await store.import([
+    '{"entity":"a","fact":"held","payload":{"a":-0.0},"metadata":{"n":12345678901234567890}}',
+  ])
+  const line = JSON.stringify(await store.latest('a'))
+  expect(await store.import([line])).toEqual({ events: 0, skipped: 1 })
+})

@@ -9,6 +9,7 @@ import { jsonEncoder } from '../core/codec/json.js'
 import { isRecord } from '../core/errors/describe.js'
 import { renamedFieldsOf, storedFields } from '../core/read/event.js'
 import { underAllNames } from '../core/read/renames.js'
+import { checksumOf } from '../core/read/shown-payload.js'
 import { isUint8 } from '../core/validate/bytes.js'
 import type { RecordedEvent } from '../types/index.js'
 import { type ImportedEvent, textOf } from './format.js'
@@ -32,8 +33,9 @@ export function hasContent(original: RecordedEvent, incoming: ImportedEvent): bo
   const { event, isRedacted, hasOwnMetadata } = incoming
   if (original.fact !== event.fact) return false
   if (original.redacted || isRedacted || isEnvelopeType(original.contentType)) return true
-  if (hasOwnMetadata && event.metadata !== undefined && !hasMetadata(original, event.metadata))
-    return false
+  const metadata = hasOwnMetadata ? event.metadata : undefined
+  if (metadata !== undefined && !hasMetadata(original, metadata))
+    if (!isSameJson(schemaInputOf(metadata, undefined), original.metadata)) return false
   const { payload } = storedFields(original)
   const given = event.payload ?? ''
   const text = typeof given === 'string' || isUint8(given) ? given : encode(given, 'payload')
@@ -43,5 +45,8 @@ export function hasContent(original: RecordedEvent, incoming: ImportedEvent): bo
     schemaInputOf(given, event.contentType),
     schemaInputOf(payload, original.contentType),
   ].map((one) => underAllNames(one, renamedFieldsOf(original) ?? []))
-  return wanted !== undefined && isDeepStrictEqual(wanted, stored)
+  return wanted !== undefined && isSameJson(wanted, stored)
 }
+
+/** Compares numbers as `toJSON()` writes them. */
+const isSameJson = (one: unknown, other: unknown): boolean => checksumOf(one) === checksumOf(other)

@@ -27,7 +27,7 @@ import {
 import { invariant } from '../../core/errors/invariant.js'
 import type { Conversion } from '../../core/read/conversion.js'
 import type { KnownConversions } from '../../core/read/known-conversions.js'
-import { renamed, underAllNames } from '../../core/read/renames.js'
+import { refuseTwoValues, renamed, underAllNames } from '../../core/read/renames.js'
 import { isSystemEvent } from '../../core/system-events.js'
 import { isUint8 } from '../../core/validate/bytes.js'
 import { suggest } from '../../core/validate/suggestion.js'
@@ -142,11 +142,10 @@ export class PayloadSchemas implements PayloadChecks {
     if (given instanceof ExportedPayload)
       return exportedToStore(validator, given, value, fact, argument, isEncrypted)
     const validate = (one: unknown) => outputOf(validator, one, fact, argument, isEncrypted)
-    const [input, output] = validateRenamed(
-      this.#withCurrentNames(fact, value),
-      this.conversions?.convert?.allNames?.get(fact),
-      validate,
-    )
+    const names = this.conversions?.convert?.allNames?.get(fact)
+    const [input, output] = validateRenamed(this.#withCurrentNames(fact, value), names, validate)
+    // A schema that keeps unknown fields may have changed the value under only one name.
+    if (names !== undefined) refuseTwoValues(output, names, argument)
     const absent = absentInOutput(validator, input, output)
     if (absent !== undefined)
       throw invalidArgument(
