@@ -323,14 +323,18 @@ describe.each(['Store', 'client'])('%s', (kind) => {
     }
   })
 
-  test('a filter refuses a field of a payload that it would ignore', async () => {
+  test('a filter tests an inherited field of a payload, or refuses it', async () => {
     const { api } = await open()
+    const other = { tenant: 'other', open: true }
+    await api.append({ entity: 'a', fact: 'f', payload: other, metadata: { order: other } })
     const fields = Object.assign(Object.create({ tenant: 'acme' }), { open: true })
     for (const [filter, argument] of [
       [{ payload: fields }, 'filter.payload'],
       [{ metadata: { order: fields } }, 'filter.metadata.order'],
     ] as const)
-      await rejected(async () => api.query(filter).count(), 'ERR_INVALID_ARGUMENT', { argument })
+      if (kind === 'client') expect(await api.query(filter).count()).toBe(0)
+      else
+        await rejected(async () => api.query(filter).count(), 'ERR_INVALID_ARGUMENT', { argument })
   })
 
   test('latest() takes one entity or a list', async () => {

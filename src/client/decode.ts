@@ -16,7 +16,6 @@ interface Line extends EventJson {
   readonly payloadIs?: 'bytes'
   /** The stored text, if `payload` lacks its line breaks, or has renamed fields. */
   readonly payloadText?: string
-  readonly metadataIs?: 'json'
 }
 
 const fromHex = (hex: string): Bytes =>
@@ -183,12 +182,7 @@ class ClientEvent implements EventView<string, unknown, unknown> {
   }
 
   toJSON(): EventJson {
-    const {
-      payloadIs: _,
-      metadataIs: __,
-      payloadText: ___,
-      ...fields
-    }: Line = JSON.parse(this[SOURCE].text)
+    const { payloadIs: _, payloadText: __, ...fields }: Line = JSON.parse(this[SOURCE].text)
     return fields
   }
 }

@@ -2,17 +2,15 @@
 // change.
 
 import {
-  arrayProblem,
   DATE_REFUSED,
   hasOwnToJson,
+  inheritedBy,
   instanceProblem,
   isTemporal,
-  matchProblem,
   TEMPORAL_REFUSED,
 } from '../core/codec/lost-in-json.js'
 import { invalidArgument } from '../core/errors/coded-error.js'
 import { describe, isRecord } from '../core/errors/describe.js'
-import { CLOCK_KEYS, FILTER_KEYS, PATTERN_KEYS, TAG_KEYS } from '../core/validate/filter-keys.js'
 import { refuseEntityStar, refuseScopeStar } from '../core/validate/no-pattern.js'
 import { type Fields, readFields, refuseUnknownKeys } from '../core/validate/options.js'
 import type { Filter } from '../types/index.js'
@@ -111,22 +109,23 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
       `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
     )
   if (Object(value).__v_isRef === true) throw invalidArgument(path, 'is a ref: pass its value')
-  const problem = isFilter ? matchProblem(value) : of === 'event' && instanceProblem(value)
+  const problem = of === 'event' && instanceProblem(value)
   if (problem) throw invalidArgument(path, problem)
-  const lost = of === 'event' && Array.isArray(value) && arrayProblem(value)
-  if (lost) throw invalidArgument(path, lost)
   if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
   const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)
   return `{${members.map(([key, one]) => `${JSON.stringify(key)}:${inner(one, `.${key}`)}`)}}`
 }
 
-/** Copies an argument that is used after its call, when the caller may have changed it. */
+/** Copies an argument that is used after its call, when the caller may have changed it. Getters and inherited values count. */
 export function copyOf<T>(value: T): T {
   if (Array.isArray(value)) return Array.from(value, copyOf) as T
   if (isDate(value)) return new Date(value) as T
   if (isBytes(value)) return new Uint8Array(value) as T
-  if (!isRecord(value) || Object(JSON).isRawJSON?.(value)) return value
-  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, copyOf(one)])) as T
+  // `jsonOf()` refuses a read, whose copy would be a filter that matches everything.
+  if (!isRecord(value) || Symbol.asyncIterator in value || Object(JSON).isRawJSON?.(value))
+    return value
+  const keys = [...Object.keys(value), ...(inheritedBy(value)?.values ?? [])]
+  return Object.fromEntries(keys.map((key) => [key, copyOf(Object(value)[key])])) as T
 }
 
 /** Converts a `Date` to ISO 8601, and returns any other value unchanged. */
@@ -142,43 +141,18 @@ function clockOf(value: unknown, argument: string): unknown {
   throw invalidArgument(argument, `must be a Date or a Uint8Array, not ${describe(value)}`)
 }
 
-/** The keys that a store reads from each part of a filter. */
-const KEYS_OF_PART = new Map<string, readonly string[]>([
-  ['entity', PATTERN_KEYS],
-  ['fact', PATTERN_KEYS],
-  ['scope', PATTERN_KEYS],
-  ['clock', CLOCK_KEYS],
-  ['tags', TAG_KEYS],
-])
-
-/** Copies a filter, or a part of one, to a plain object. As in a store, a known key may be inherited or a getter. */
-function withOwnKeys(value: unknown, known: readonly string[]): unknown {
-  if (Array.isArray(value)) return Array.from(value, (one) => withOwnKeys(one, known))
-  // `jsonOf()` refuses a read, whose copy would be a filter that matches everything.
-  if (!isRecord(value) || Symbol.asyncIterator in value) return value
-  const keys = new Set([...Object.keys(value), ...known.filter((key) => key in value)])
-  return Object.fromEntries(
-    Array.from(keys, (key) => {
-      const member: unknown = Reflect.get(value, key)
-      const ofPart = known === FILTER_KEYS ? KEYS_OF_PART.get(key) : undefined
-      return [key, ofPart ? withOwnKeys(member, ofPart) : member]
-    }),
-  )
-}
-
 /** Converts a filter, a query or a list of these to a list of filters. */
 export function filtersOf(match: unknown, argument: string): readonly Filter[] {
-  const filters = listOf(match).flatMap((one) => {
+  return listOf(match).flatMap((one) => {
     if (!isRecord(one)) throw invalidArgument(argument, `must be a filter, not ${describe(one)}`)
-    if (!('filters' in one)) return [one]
+    if (!('filters' in one)) return [copyOf(one)]
     if (Object(one).hasWindow)
       throw invalidArgument(
         argument,
         'must be a query without a start, limit, order, signal or decrypt',
       )
-    return one.filters as Filter[]
+    return copyOf(one.filters as Filter[])
   })
-  return withOwnKeys(filters, FILTER_KEYS) as Filter[]
 }
 
 export function encodeMatch(match: unknown, argument: string): RawJson {
@@ -186,14 +160,13 @@ export function encodeMatch(match: unknown, argument: string): RawJson {
     // The server would take these as patterns.
     for (const one of listOf(filter.entity)) refuseEntityStar(one, `${argument}.entity`)
     for (const one of listOf(filter.scope)) refuseScopeStar(one, `${argument}.scope`)
-    if (!isRecord(filter.clock)) return filter
-    const bounds = Object.entries(filter.clock).map(([key, one]) => [
-      key,
-      clockOf(one, `${argument}.clock.${key}`),
-    ])
-    return { ...filter, clock: Object.fromEntries(bounds) }
+    // The filter is a copy.
+    const bounds = filter.clock as Record<string, unknown> | undefined
+    if (isRecord(bounds))
+      for (const key in bounds) bounds[key] = clockOf(bounds[key], `${argument}.clock.${key}`)
+    return jsonOf(filter, argument, 'filter')
   })
-  return new RawJson(`[${filters.map((filter) => jsonOf(filter, argument, 'filter'))}]`)
+  return new RawJson(`[${filters}]`)
 }
 
 export function encodeConditions(unless: unknown): unknown {

@@ -25,7 +25,6 @@ import { NotAwaited } from '../read/not-awaited.js'
 import { NOT_UNICODE } from '../validate/text.js'
 import { MAX_DEPTH } from './json-members.js'
 import {
-  arrayProblem,
   DATE_REFUSED,
   hasOwnToJson,
   instanceProblem,
@@ -241,7 +240,7 @@ export class JsonWriter {
   }
 
   #array(value: readonly unknown[]): void {
-    const problem = arrayProblem(value)
+    const problem = value.length === 0 ? instanceProblem(value) : undefined
     if (problem !== undefined) throw this.#refuse(problem, this.#keys.length)
     const packer = this.#packer
     packer.u8(0x5b)

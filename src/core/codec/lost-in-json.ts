@@ -27,7 +27,7 @@ export function hasOwnToJson({ toJSON }: { toJSON?: unknown }): boolean {
 const PRIVATE_MEMBER = /[\w$)\]?]\.#[\w$]|_(?:class_?private_?field|private(?:Add|Get))/i
 
 /** What the instances of a class inherit. */
-interface Inherited {
+export interface Inherited {
   /** The names of getters and other values. */
   readonly values: readonly string[]
   readonly hasMethods: boolean
@@ -56,49 +56,45 @@ function inheritedFrom(prototype: object): Inherited | undefined {
 }
 
 /** Returns undefined for a plain object or array. */
-function inheritedBy(instance: object): Inherited | undefined {
+export function inheritedBy(instance: object): Inherited | undefined {
   const prototype: object | null = Object.getPrototypeOf(instance)
   if (prototype === null || prototype === Object.prototype) return undefined
   if (!examined.has(prototype)) examined.set(prototype, inheritedFrom(prototype))
   return examined.get(prototype)
 }
 
-const inheritedValue = (instance: object): string | undefined =>
-  inheritedBy(instance)?.values.find((name) => !Object.hasOwn(instance, name))
+const inheritedValue = (instance: object, inherited: Inherited | undefined): string | undefined =>
+  inherited?.values.find((name) => !Object.hasOwn(instance, name))
 
 /** Says why the fields that a filter tests are refused, if it would ignore one of them, and so match too much. */
 export function matchProblem(fields: object): string | undefined {
-  const name = inheritedValue(fields)
+  const name = inheritedValue(fields, inheritedBy(fields))
   return name && `inherits '${name}', but a filter tests only own members: pass a plain object`
 }
 
-function lostMembers(instance: object, inherited: Inherited): string | undefined {
-  const value = inheritedValue(instance)
+function lostMembers(instance: object, inherited: Inherited | undefined): string | undefined {
+  const value = inheritedValue(instance, inherited)
   if (value !== undefined) return `its inherited member '${value}'`
-  if (inherited.hasPrivateMembers) return 'its private members'
-  if (Array.isArray(instance)) {
-    const last = Object.keys(instance).at(-1)
-    return last === undefined || /^\d+$/.test(last) ? undefined : `its member '${last}'`
-  }
-  const [stored, own] = [Object.keys(instance), Reflect.ownKeys(instance)]
+  if (inherited?.hasPrivateMembers) return 'its private members'
+  const stored = Object.keys(instance)
+  if (Array.isArray(instance))
+    return /\D/.test(stored.at(-1) ?? '') ? `its member '${stored.at(-1)}'` : undefined
+  const own = Reflect.ownKeys(instance)
   if (own.length > stored.length)
     return `its hidden member '${String(own.find((key) => !stored.includes(key as string)))}'`
-  return stored.length === 0 && inherited.hasMethods ? 'all of its content' : undefined
+  return stored.length === 0 && inherited?.hasMethods ? 'all of its content' : undefined
 }
 
 /**
- * Says why an array is refused, if it has no items but named members. Finding those of any other array would make
- * writing a typical payload a quarter slower.
+ * Says why an object without a `toJSON()` is refused, if it has data that JSON omits. A plain array is examined only if it
+ * is empty, because the others would make writing a typical payload a quarter slower.
  */
-export function arrayProblem(array: readonly unknown[]): string | undefined {
-  if (array.length > 0 || Object.keys(array).length === 0) return undefined
-  return 'is an array with named members, which JSON would lose: start with {} instead of []'
-}
-
-/** Says why an object without a `toJSON()` is refused, if it is an instance with more data than its own properties. */
 export function instanceProblem(instance: object): string | undefined {
   const inherited = inheritedBy(instance)
-  const lost = inherited && lostMembers(instance, inherited)
-  if (lost === undefined) return undefined
-  return `is an instance of ${Object.getPrototypeOf(instance).constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`
+  if (!inherited && !(Array.isArray(instance) && instance.length === 0)) return undefined
+  const lost = lostMembers(instance, inherited)
+  return (
+    lost &&
+    `is an instance of ${instance.constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`
+  )
 }

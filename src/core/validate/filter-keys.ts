@@ -1,4 +1,4 @@
-// The keys of a filter and of its parts. 'tetralog/client' uses this file too, so it must not import from Node.js.
+// The keys of a filter and of its parts.
 
 export const FILTER_KEYS = [
   'entity',

@@ -1,4 +1,4 @@
-// The synonyms of options that only a `Store` has. The bundle of 'tetralog/client' leaves them out.
+// The synonyms of options that only a `Store` has, and of values that only it checks. The bundle of 'tetralog/client' leaves them out.
 
 export const STORE_MEANINGS: Readonly<Record<string, string>> = {
   readOnly: 'mode',
@@ -22,4 +22,7 @@ export const STORE_MEANINGS: Readonly<Record<string, string>> = {
   // The durabilities that a client cannot ask for.
   sync: 'always full true',
   interval: 'everysec periodic normal',
+  // Values: expected versions, durabilities and orders.
+  none: 'nostream emptystream notexists new off never async false',
+  exists: 'streamexists',
 }

@@ -37,9 +37,6 @@ const MEANINGS: Readonly<Record<string, string>> = {
   signal: 'abortsignal abort abortcontroller',
   attempts: 'retries maxretries maxattempts retrycount tries',
   ...STORE_MEANINGS,
-  // Values: expected versions, durabilities and orders.
-  none: 'nostream emptystream notexists new off never async false',
-  exists: 'streamexists',
 }
 
 const KNOWN_WORDS = new Map<string, string[]>()
