@@ -157,6 +157,7 @@ describe.each(['Store', 'client'])('%s', (kind) => {
       : []),
     [{ payload: [Object.create({ cents: 1 })] }, 'events[0].payload[0]'],
     [{ payload: { stock: Object.assign([], { 'sku-1': 3 }) } }, 'events[0].payload.stock'],
+    [{ payload: { code: 'a1'.match(/\d/) } }, 'events[0].payload.code'],
     [{ metadata: Object.assign([], { by: 'ada' }) }, 'events[0].metadata'],
     [{ payload: Buffer.of(255), contentType: 'text/plain' }, 'events[0].payload'],
     [{ clock: 5 }, 'events[0].clock'],

@@ -435,6 +435,37 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
     { a: 1, b: [{ c: 1 }, {}] },
     'payload.b[].c',
   ],
+  [
+    'a grown tuple',
+    z.object({ at: z.tuple([z.number(), z.number()]) }),
+    { at: [1] },
+    'payload.at[1]',
+  ],
+  ['an empty tuple', z.tuple([z.number()]), [], 'payload[0]'],
+  ['a grown tuple of zod 3', z3.tuple([z3.number(), z3.string()]), [1], 'payload[1]'],
+  ['a grown tuple of arktype', type(['number', 'string']), [1], 'payload[1]'],
+  ['a grown tuple of valibot', v.tuple([v.number(), v.string()]), [1], 'payload[1]'],
+  ['a grown tuple of yup', yup.tuple([yup.number(), yup.string()]), [1], 'payload[1]'],
+  ['a shrunken tuple', z.tuple([z.number()]), [1, 2], undefined],
+  ['a fixed length', z.array(z.number()).length(2), [1], 'payload[1]'],
+  ['a fixed length of valibot', v.pipe(v.array(v.number()), v.length(2)), [1], 'payload[1]'],
+  ['a higher minimum of items', z.array(z.number()).min(2).max(3), [1], undefined],
+  ['a higher minimum of arktype', type('number[] >= 2'), [1], undefined],
+  ['a higher minimum of valibot', v.pipe(v.array(v.number()), v.minLength(1)), [], undefined],
+  [
+    'a transform that throws',
+    z.object({ a: z.preprocess((a) => a.trim(), z.string()) }),
+    {},
+    'payload',
+  ],
+  [
+    'a check of yup that throws',
+    yup.object({
+      a: yup.string().test((a) => a.length > 1),
+    }),
+    {},
+    'payload',
+  ],
   ['a default of yup', yup.object({ a: yup.number().default(0) }), {}, 'payload.a'],
 ])('the missing field is found for %s', async (_, schema, payload, field) => {
   expect(await missedIn(schema, payload)).toBe(field)
@@ -449,6 +480,25 @@ test('the keys of a record in a personal payload are not named', async () => {
   await store.append({ ...held({}), encrypt: { subject: 'ada' } })
   const error = await rejected(() => store.load(taken, 'show:1'), ERROR, { field: 'payload.*.sku' })
   expect(error.message).not.toContain('ada')
+})
+
+test('the exception of a schema for a personal payload is withheld', async () => {
+  const quoting = z.object({ name: z.string() }).refine(({ name }) => name === '' || BigInt(name))
+  const { store } = await encryptingStore({
+    schemas: { held: quoting },
+    upcast: { writes: 'all', apply: () => ({ name: 'ada' }) },
+  })
+  await store.append({ ...held({ name: '' }), encrypt: { subject: 'user:1' } })
+  const error = await rejected(() => store.load(taken, 'show:1'), ERROR, { field: 'payload' })
+  expect(error.message).toContain('its schema threw')
+  expect(error.cause).toBeUndefined()
+})
+
+test('an append is refused if its schema throws for its own output', async () => {
+  const seats = z.preprocess((text) => text.split(','), z.array(z.string()))
+  const store = await openStore(temporaryFolder(), { schemas: { held: z.object({ seats }) } })
+  await expect(store.append(held({ seats: 'a,b' }))).rejects.toThrow('throws for its own output')
+  expect(await store.all().count()).toBe(0)
 })
 
 describe('an opening', () => {

@@ -4,6 +4,7 @@ import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { type EventJson, type NewEvent, type Store, uuidFrom } from '../../index.js'
+import { encryptingStore } from '../helpers/encryption.js'
 import { memoryStore } from '../helpers/stores.js'
 
 const importLines = (store: Store, events: readonly object[]) =>
@@ -299,4 +300,41 @@ describe('events without id and time at the start of a file', () => {
     await store.delete('door')
     expect(await importLines(store, lines)).toEqual({ events: 0, skipped: 4, deleted: 4 })
   })
+})
+
+describe.each([
+  ['the exported store', false],
+  ['a store that has imported it before', true],
+])('an edited line of an export is refused by %s', (_, isOther) => {
+  test.each([
+    ['"scope":"eu"', '"scope":"us"', 'another scope'],
+    ['"tags":["new"]', '"tags":["old"]', 'other tags'],
+    [/"clock":"\w+","occurredAt":"[^"]+"/, '"clock":"2026-03-02T08:00:00Z"', 'another time'],
+    ['9007199254740993', '9007199254740995', 'payload'],
+    ['18014398509481985', '18014398509481983', 'payload'],
+  ])('if %s has become %s', async (before, after, difference) => {
+    const payload = { a: JSON.rawJSON('9007199254740993'), b: JSON.rawJSON('18014398509481985') }
+    const [source, target] = [await memoryStore(), new PassThrough()]
+    await source.import([{ ...order(1), id: 1, scope: 'eu', tags: ['new'], payload }])
+    const [line] = await Promise.all([text(target), source.export(target)])
+    const store = isOther ? await memoryStore() : source
+    await store.import([line])
+    expect(await store.import([line])).toEqual({ events: 0, skipped: 1 })
+    await expect(store.import([line.replace(before, after)])).rejects.toThrow(difference)
+  })
+})
+
+test('an edited line of an export is refused if its original is encrypted', async () => {
+  const { store } = await encryptingStore()
+  const encrypt = { subject: 'ada', except: ['plan'] }
+  await store.append({
+    entity: 'user:1',
+    fact: 'joined',
+    payload: { name: 'Ada', plan: 1 },
+    encrypt,
+  })
+  const [line] = await exported(store)
+  expect(await importLines(store, [line])).toEqual({ events: 0, skipped: 1 })
+  const edited = { ...line, payload: { ...line.payload, plan: 2 } }
+  await expect(importLines(store, [edited])).rejects.toThrow('another fact, payload or metadata')
 })

@@ -2,6 +2,7 @@
 // change.
 
 import {
+  arrayProblem,
   DATE_REFUSED,
   hasOwnToJson,
   inheritedBy,
@@ -109,7 +110,8 @@ export function jsonOf(given: unknown, path: string, of?: 'filter' | 'event', de
       `is ${describe(given)}, which ${isFilter ? 'a filter' : 'JSON'} cannot hold`,
     )
   if (Object(value).__v_isRef === true) throw invalidArgument(path, 'is a ref: pass its value')
-  const problem = of === 'event' && instanceProblem(value)
+  const problem =
+    of === 'event' && (instanceProblem(value) || (Array.isArray(value) && arrayProblem(value)))
   if (problem) throw invalidArgument(path, problem)
   if (Array.isArray(value)) return `[${Array.from(value, (one, nth) => inner(one, `[${nth}]`))}]`
   const members = Object.entries(value).filter(([, one]) => isFilter || one !== undefined)

@@ -20,7 +20,7 @@ export function forSchemas(
   const convert =
     conversion &&
     ((payload: unknown) => syncResult(conversion(viewOf(event, payload)), 'options.upcast'))
-  // A server's schemas would take an old shape for a new event, and fill their defaults into it.
+  // A server's schemas would refuse an old shape, so a client sends the converted one.
   const payload = new ExportedPayload(event.payload, isRedacted, convert, session.isRemote)
   return { ...event, payload }
 }

@@ -37,8 +37,10 @@ export interface ImportedEvent {
   readonly isRedacted?: boolean | undefined
   /** Whether its id is a hash of its content. */
   readonly isIdDerived?: boolean | undefined
-  /** Whether the user has chosen its id and fields. A stored event with that id must then have its time, scope and tags too. */
+  /** Whether its id and fields are its own, not derived from a CloudEvent's. A stored event with that id must then have its time, scope and tags too. */
   readonly isMapped?: boolean | undefined
+  /** Whether it was appended without a time. Another store that has the same event has given it another. */
+  readonly hasStoreTime?: boolean | undefined
   /** Whether its metadata belongs to the event. That of a CloudEvent may describe one delivery. */
   readonly hasOwnMetadata?: boolean | undefined
   /** If set, a stored event with the same id but another scope or fact counts as a different event. */

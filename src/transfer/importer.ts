@@ -12,12 +12,11 @@ import { rowOfEvent } from '../core/read/event.js'
 import { eventRequest } from '../core/read/event-request.js'
 import { PlainReading } from '../core/read/reading.js'
 import { readEvent } from '../core/read/single-events.js'
-import { isIndexTag } from '../personal/codec/index-tags.js'
-import type { Bytes, NewEvent, RecordedEvent } from '../types/index.js'
+import type { NewEvent, RecordedEvent } from '../types/index.js'
 import type { ImportOrigin } from './event-texts.js'
 import { forSchemas } from './exported-payload.js'
 import type { ImportedEvent } from './format.js'
-import { hasContent, hasMetadata } from './same-content.js'
+import { hasContent, hasMetadata, otherCoordinates } from './same-content.js'
 
 /** A batch ends at this many events, or at this many bytes of input. */
 const BATCH_EVENTS = 4096
@@ -113,8 +112,10 @@ export class Importer {
       // The line has been edited, and is another event now.
       if (event.id !== incoming.event.id.toLowerCase() || event.entity !== incoming.event.entity)
         return false
-      if (!hasContent(event, incoming))
-        throw origin.locate(idTaken('another fact, payload or metadata'))
+      const difference = hasContent(event, incoming)
+        ? otherCoordinates(event, incoming.event)
+        : 'another fact, payload or metadata'
+      if (difference !== undefined) throw origin.locate(idTaken(difference))
     }
     this.#skip(event === undefined)
     return true
@@ -217,7 +218,7 @@ export class Importer {
   async #appendNew(items: readonly BatchItem[]): Promise<void> {
     if (items.length === 0) return
     try {
-      const events = items.map(({ incoming }) => this.#eventOf(incoming))
+      const events = items.map(({ incoming }) => forSchemas(incoming, this.#store))
       const { duplicate } = await this.#store.queue.append(events, undefined)
       if (!duplicate) {
         this.events += items.length
@@ -236,10 +237,6 @@ export class Importer {
     // lookups.
     this.#checksIds = true
     return this.#append(items)
-  }
-
-  #eventOf(incoming: ImportedEvent): object {
-    return forSchemas(incoming, this.#store)
   }
 
   /** Finds out which events have an id that is stored, under either of their ids. */
@@ -270,7 +267,7 @@ export class Importer {
     // A derived id is a hash of the content, and what is left of a redacted event cannot be compared.
     if (incoming.isRedacted || (incoming.isIdDerived && !isDoubtful)) return undefined
     try {
-      const event = this.#eventOf(incoming)
+      const event = forSchemas(incoming, this.#store)
       const { position } = await this.#store.queue.append(event, { expect: NO_VERSION })
       // An event after the head comes from another process that is importing the same file.
       if (isDoubtful && position <= this.#head) return origin.locate(new InputError(NO_IDENTITY))
@@ -292,13 +289,11 @@ export class Importer {
     if ((clock ?? scope ?? tags) === undefined && metadata === undefined) return undefined
     const [stored] = await readEvents(this.#store.session, [position], false)
     if (stored === undefined) return undefined
-    if (clock !== undefined && Buffer.compare(clock as Bytes, stored.clock) !== 0)
-      return 'another time'
-    if (scope !== undefined && scope !== stored.scope) return 'another scope'
-    const isLost = (tag: string): boolean => !stored.tags.includes(tag) && !isIndexTag(tag)
-    if (stored.redacted) return undefined
-    if (tags?.some(isLost)) return 'other tags'
-    return metadata === undefined || hasMetadata(stored, metadata) ? undefined : 'other metadata'
+    const isKept = metadata === undefined || stored.redacted || hasMetadata(stored, metadata)
+    return (
+      otherCoordinates(stored, { clock: incoming.hasStoreTime ? undefined : clock, scope, tags }) ??
+      (isKept ? undefined : 'other metadata')
+    )
   }
 
   async #identify(events: readonly Identity[]): Promise<Uint8Array> {

@@ -83,7 +83,9 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
       secondId: identity.secondId,
       isIdDerived: !hasId(line),
       hasOwnMetadata: true,
-      isMapped: hasId(line) && checkpoint === undefined,
+      isMapped: hasId(line),
+      hasStoreTime:
+        checkpoint !== undefined && line.occurredAt != null && line.occurredAt === line.recordedAt,
       ...(checkpoint !== undefined &&
         ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
     }

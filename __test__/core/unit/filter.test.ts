@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { Packer } from '../../../src/core/codec/packer.js'
-import { checkFilters } from '../../../src/core/read/filter.js'
+import { checkFilters, FILTER_KEYS } from '../../../src/core/read/filter.js'
 import { writeFilters } from '../../../src/core/read/filter-packer.js'
-import { FILTER_KEYS } from '../../../src/core/validate/filter-keys.js'
 import { PackedReader, readFilters } from '../../helpers/packed.js'
 import { refusedArgument } from '../../helpers/refusals.js'
 

@@ -5,10 +5,9 @@ import { describe, isRecord } from '../errors/describe.js'
 import { invalidArgument } from '../errors/errors.js'
 import { withinLimit, withValueLimit } from '../limits.js'
 import type { CheckedFilter } from '../read/checked-filter.js'
-import { checkFilter, checkFilters } from '../read/filter.js'
+import { checkFilter, checkFilters, FILTER_KEYS } from '../read/filter.js'
 import { writeFilters } from '../read/filter-packer.js'
 import { LogQuery } from '../read/query.js'
-import { FILTER_KEYS } from '../validate/filter-keys.js'
 import { integer, refuseUnknownKeys } from '../validate/options.js'
 
 /**

@@ -46,6 +46,9 @@ export const parseFilter = (json: string): unknown => parseKeeping(json, () => t
 export const hasLongNumber = (json: string): boolean =>
   MAY_HAVE_LONG_NUMBER.test(json) && !numbersIn(json, isLongNumber).next().done
 
+export const longNumbersIn = (json: string): string[] =>
+  Array.from(numbersIn(json, isLongNumber), ([digits]) => digits)
+
 function parseKeeping(json: string, isKept: (digits: string) => boolean): unknown {
   const rounded: unknown = parseJson(json)
   const quoted = withNumbersQuoted(json, isKept)

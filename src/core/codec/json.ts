@@ -25,6 +25,7 @@ import { NotAwaited } from '../read/not-awaited.js'
 import { NOT_UNICODE } from '../validate/text.js'
 import { MAX_DEPTH } from './json-members.js'
 import {
+  arrayProblem,
   DATE_REFUSED,
   hasOwnToJson,
   instanceProblem,
@@ -240,7 +241,7 @@ export class JsonWriter {
   }
 
   #array(value: readonly unknown[]): void {
-    const problem = value.length === 0 ? instanceProblem(value) : undefined
+    const problem = arrayProblem(value)
     if (problem !== undefined) throw this.#refuse(problem, this.#keys.length)
     const packer = this.#packer
     packer.u8(0x5b)

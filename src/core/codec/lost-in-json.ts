@@ -72,27 +72,28 @@ export function matchProblem(fields: object): string | undefined {
   return name && `inherits '${name}', but a filter tests only own members: pass a plain object`
 }
 
-function lostMembers(instance: object, inherited: Inherited | undefined): string | undefined {
+function lostMembers(instance: object, inherited: Inherited): string | undefined {
   const value = inheritedValue(instance, inherited)
   if (value !== undefined) return `its inherited member '${value}'`
-  if (inherited?.hasPrivateMembers) return 'its private members'
+  if (inherited.hasPrivateMembers) return 'its private members'
+  if (Array.isArray(instance)) return undefined
   const stored = Object.keys(instance)
-  if (Array.isArray(instance))
-    return /\D/.test(stored.at(-1) ?? '') ? `its member '${stored.at(-1)}'` : undefined
   const own = Reflect.ownKeys(instance)
   if (own.length > stored.length)
     return `its hidden member '${String(own.find((key) => !stored.includes(key as string)))}'`
-  return stored.length === 0 && inherited?.hasMethods ? 'all of its content' : undefined
+  return stored.length === 0 && inherited.hasMethods ? 'all of its content' : undefined
 }
 
-/**
- * Says why an object without a `toJSON()` is refused, if it has data that JSON omits. A plain array is examined only if it
- * is empty, because the others would make writing a typical payload a quarter slower.
- */
+/** Says why an array is refused, if it has named members. Counting its values is much faster than listing its keys. */
+export function arrayProblem(array: readonly unknown[]): string | undefined {
+  if (Object.values(array).length <= array.length) return undefined
+  return `is an array, and JSON would lose its member '${Object.keys(array).at(-1)}': pass [...array]`
+}
+
+/** Says why an instance without a `toJSON()` is refused, if it has data that JSON omits. */
 export function instanceProblem(instance: object): string | undefined {
   const inherited = inheritedBy(instance)
-  if (!inherited && !(Array.isArray(instance) && instance.length === 0)) return undefined
-  const lost = lostMembers(instance, inherited)
+  const lost = inherited && lostMembers(instance, inherited)
   return (
     lost &&
     `is an instance of ${instance.constructor?.name || 'a class'}, and JSON would lose ${lost}: pass a plain object, or give the class a toJSON() that returns one`

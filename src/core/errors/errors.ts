@@ -135,6 +135,19 @@ export function missingField(
   )
 }
 
+/** A schema has thrown for a stored event. The `cause` may quote the payload, so the message does not repeat it. */
+export function uncheckedFields(
+  { position, fact }: { readonly position: number; readonly fact: string },
+  cause: unknown,
+): TetralogError {
+  return coded(
+    'ERR_MISSING_FIELD',
+    `The '${fact}' event at position ${position} may lack a field, because its schema threw instead of reporting issues. Let the schema's checks and transforms report an issue for a value that they cannot handle, including undefined.`,
+    { position, fact, field: 'payload' },
+    cause === undefined ? undefined : { cause },
+  )
+}
+
 /** An imported file or stream has a mistake. A `column` of 0 means that `line` counts events, not lines. */
 export function importRefused(
   path: string | undefined,

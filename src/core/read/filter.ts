@@ -11,7 +11,6 @@ import { describe, isRecord } from '../errors/describe.js'
 import { invalidArgument, wrapThrown } from '../errors/errors.js'
 import { withinLimit, withValueLimit } from '../limits.js'
 import { clockBound } from '../validate/clock.js'
-import { CLOCK_KEYS, FILTER_KEYS, PATTERN_KEYS, TAG_KEYS } from '../validate/filter-keys.js'
 import { endsInStar, quoted, refuseEntityStar, refuseScopeStar } from '../validate/no-pattern.js'
 import { noTags } from '../validate/no-tags.js'
 import { type Fields, refuseUnknownKeys } from '../validate/options.js'
@@ -23,6 +22,20 @@ import { storedEntity, storedScope } from './written-filters.js'
 
 /** A filter list that matches every event. */
 export const EVERYTHING: readonly CheckedFilter[] = Object.freeze([Object.freeze({})])
+
+export const FILTER_KEYS = [
+  'entity',
+  'fact',
+  'scope',
+  'clock',
+  'tags',
+  'payload',
+  'metadata',
+  'id',
+] as const
+const CLOCK_KEYS = ['from', 'to', 'before'] as const
+const PATTERN_KEYS = ['exact', 'prefix', 'glob'] as const
+const TAG_KEYS = ['any', 'all'] as const
 
 type Check<T> = (value: unknown, argument: string) => T
 

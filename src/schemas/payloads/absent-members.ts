@@ -1,15 +1,20 @@
 // Finds a member that a payload lacks according to its schema: one that an issue names and that is absent, or one that
 // the schema would add, such as a default. Other issues do not count, because an old event need not meet a limit that
-// was tightened later. A scalar in the place of an object lacks the members that an empty object would lack.
+// was tightened later. A scalar in the place of an object lacks the members that an empty object would lack, and a short
+// tuple lacks its next item.
 
+import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../core/errors/describe.js'
 import { parseJson, stringifyJson } from '../../core/loop/platform.js'
 import { isUint8 } from '../../core/validate/bytes.js'
 import type { StandardSchemaIssue } from '../../types/index.js'
-import { CheckFailure, type Validation, type Validator } from './validators.js'
+import { CheckFailure, type Validator } from './validators.js'
 
 /** The keys that lead from a payload to a member. It is empty if the whole payload is absent. */
 export type MemberKeys = PropertyKey[]
+
+/** An exception in a schema's own code hides which members are absent, so it does not count as a complete payload. */
+export type Absence = MemberKeys | CheckFailure | undefined
 
 type Members = Record<PropertyKey, unknown>
 
@@ -20,6 +25,11 @@ interface Issue extends StandardSchemaIssue {
   /** The type that the schema wants. arktype has it in `domain` too, which a description does not replace. */
   readonly expected?: unknown
   readonly domain?: unknown
+  /** The limit that a value has broken, in zod, arktype (`rule`) and valibot (`requirement`). */
+  readonly minimum?: unknown
+  readonly maximum?: unknown
+  readonly rule?: unknown
+  readonly requirement?: unknown
   readonly errors?: readonly (Issue | readonly Issue[])[]
   readonly unionErrors?: readonly { readonly issues: readonly Issue[] }[]
   readonly issues?: readonly Issue[]
@@ -34,21 +44,46 @@ export const keysOf = ({ path = [] }: StandardSchemaIssue): MemberKeys =>
 const isAbsent = (value: unknown): boolean => value === undefined || typeof value === 'function'
 
 /** Throws only if the schema is unusable. */
-export function absentMember(validator: Validator, payload: unknown): MemberKeys | undefined {
-  let verdict: Validation
+export function absentMember(validator: Validator, payload: unknown): Absence {
   try {
-    verdict = validator.validate(payload)
+    return firstAbsent(validator, payload)
   } catch (error) {
-    if (error instanceof CheckFailure) return undefined
+    if (error instanceof CheckFailure) return error
     throw error
   }
+}
+
+function firstAbsent(validator: Validator, payload: unknown): MemberKeys | undefined {
+  const verdict = validator.validate(payload)
   if (!verdict.issues) return addedMember(payload, verdict.value)
   return (
     namedIn(verdict.issues, payload) ??
     addedMember(payload, validator.partialOutput(payload, verdict)) ??
-    behindScalars(validator, verdict.issues, payload)
+    behindScalars(validator, verdict.issues, payload) ??
+    absentItem(validator, verdict.issues, payload)
   )
 }
+
+/** Finds the next item of a list that is shorter than its fixed length. Such a length also limits a longer list. */
+function absentItem(
+  validator: Validator,
+  issues: readonly Issue[],
+  payload: unknown,
+): MemberKeys | undefined {
+  for (const issue of issues) {
+    const [keys, length] = [keysOf(issue), limitOf(issue)]
+    const list = keys.reduce((at, key) => (isObject(at) ? at[key] : undefined), payload)
+    if (!Array.isArray(list) || typeof length !== 'number' || list.length >= length) continue
+    const longer = Array.from({ length: length + 1 }, (_, nth) => list[nth] ?? list[0])
+    const others = validator.validate(replaced(payload, [keys], () => longer)).issues ?? []
+    if (others.some((one) => limitOf(one) === length && isDeepStrictEqual(keysOf(one), keys)))
+      return [...keys, list.length]
+  }
+  return undefined
+}
+
+const limitOf = ({ minimum, maximum, rule, requirement }: Issue): unknown =>
+  minimum ?? maximum ?? rule ?? requirement
 
 /** A schema does not name the members of an object in whose place it has found a scalar, so this gives it objects. */
 function behindScalars(
@@ -57,8 +92,8 @@ function behindScalars(
   payload: unknown,
 ): MemberKeys | undefined {
   const places = issues.filter(takesNoScalar).map(keysOf)
-  const probe = withEmptyObjects(payload, places, 0)
-  return probe === payload ? undefined : absentMember(validator, probe)
+  const probe = replaced(payload, places, (one) => (one === null || isRecord(one) ? one : {}))
+  return probe === payload ? undefined : firstAbsent(validator, probe)
 }
 
 const NO_SCALAR = /^(?:(?:an )?object(?: or null)?|record|null|undefined)$/i
@@ -77,14 +112,20 @@ function takesNoScalar(issue: Issue): boolean {
   return alternatives.length > 0 && alternatives.every((list) => list.some(isRuledOut))
 }
 
-/** Copies a value, with `{}` for each scalar or list in one of the places. Returns the same value if there is none. */
-function withEmptyObjects(value: unknown, places: readonly MemberKeys[], depth: number): unknown {
-  if (places.some(({ length }) => length === depth) && value !== null && !isRecord(value)) return {}
+/** Copies a value, with what `replace` returns in each of the places. Returns the same value if nothing changes. */
+function replaced(
+  value: unknown,
+  places: readonly MemberKeys[],
+  replace: (member: unknown) => unknown,
+  depth = 0,
+): unknown {
+  const replacement = places.some(({ length }) => length === depth) ? replace(value) : value
+  if (replacement !== value) return replacement
   if (!isObject(value)) return value
   const below = places.filter(({ length }) => length > depth)
   let copy: Members | undefined
   for (const [key, own] of Map.groupBy(below, (keys) => keys[depth] as PropertyKey)) {
-    const member = withEmptyObjects(value[key], own, depth + 1)
+    const member = replaced(value[key], own, replace, depth + 1)
     if (member === value[key]) continue
     copy ??= (Array.isArray(value) ? [...value] : { ...value }) as Members
     copy[key] = member
@@ -171,11 +212,7 @@ export function addedMember(input: unknown, given: unknown): MemberKeys | undefi
 }
 
 /** Finds a member that a schema would miss in its own output, once that has been stored and read back. */
-export function absentInOutput(
-  validator: Validator,
-  input: unknown,
-  output: unknown,
-): MemberKeys | undefined {
+export function absentInOutput(validator: Validator, input: unknown, output: unknown): Absence {
   if (isUint8(output) || isReadBackAs(output, input, 0)) return undefined
   let stored: unknown
   try {

@@ -147,6 +147,13 @@ export class PayloadSchemas implements PayloadChecks {
     // A schema that keeps unknown fields may have changed the value under only one name.
     if (names !== undefined) refuseTwoValues(output, names, argument)
     const absent = absentInOutput(validator, input, output)
+    if (absent instanceof CheckFailure)
+      throw invalidArgument(
+        argument,
+        `could not be checked once it is stored, because the schema of '${fact}' throws for its own output. Let its transforms accept that output, or transform the payload before the append`,
+        undefined,
+        isEncrypted ? undefined : { cause: absent.cause },
+      )
     if (absent !== undefined)
       throw invalidArgument(
         memberPath(argument, isEncrypted ? [] : absent),

@@ -14,15 +14,16 @@ export function validateRenamed(
   if (fields === undefined || withAll === payload) return [payload, validate(payload)]
   const namesIn = (value: unknown) =>
     [value].flat().map((item) => fields.map((names) => givenNames(item, names)))
+  let refusal: unknown
   try {
     const output = validate(payload)
     if (isDeepStrictEqual(namesIn(output), namesIn(payload))) return [payload, output]
+  } catch (error) {
+    refusal = error
+  }
+  try {
     return [withAll, validate(withAll)]
   } catch (error) {
-    try {
-      return [withAll, validate(withAll)]
-    } catch {
-      throw error
-    }
+    throw refusal ?? error
   }
 }

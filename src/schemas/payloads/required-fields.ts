@@ -3,11 +3,11 @@
 // first read.
 
 import { memberPath } from '../../core/codec/json.js'
-import { hasCode, missingField } from '../../core/errors/errors.js'
+import { hasCode, missingField, uncheckedFields } from '../../core/errors/errors.js'
 import { checkOnRead, PayloadCheck } from '../../core/read/event.js'
 import type { RecordedEvent } from '../../types/index.js'
-import { absentMember, type MemberKeys } from './absent-members.js'
-import type { Validator } from './validators.js'
+import { type Absence, absentMember } from './absent-members.js'
+import { CheckFailure, type Validator } from './validators.js'
 
 export class RequiredFields {
   readonly check = new PayloadCheck((event, payload) => this.examine(event, payload))
@@ -17,8 +17,8 @@ export class RequiredFields {
     this.#validators = validators
   }
 
-  /** Returns the keys of a field that a payload lacks. */
-  missingIn(fact: string, payload: unknown): MemberKeys | undefined {
+  /** Returns the keys of a field that a payload lacks, or the failure of a schema that cannot tell. */
+  missingIn(fact: string, payload: unknown): Absence {
     const validator = this.#validators.get(fact)
     return validator && absentMember(validator, payload)
   }
@@ -41,7 +41,7 @@ export class RequiredFields {
 
   /** Returns the error that keeps an event from its reader, if there is one. */
   examine(event: RecordedEvent, payload: unknown): Error | undefined {
-    let keys: MemberKeys | undefined
+    let keys: Absence
     try {
       keys = this.missingIn(event.fact, payload)
     } catch (unusable) {
@@ -49,6 +49,8 @@ export class RequiredFields {
     }
     if (keys === undefined || event.redacted || event.erased) return undefined
     const isPersonal = event.subject !== undefined
+    if (keys instanceof CheckFailure)
+      return uncheckedFields(event, isPersonal ? undefined : keys.cause)
     const steps = keys.map((key, nth) => stepOf(key, nth === keys.length - 1, isPersonal))
     const [first] = steps
     const member = first === '.*' ? undefined : keys[0]

@@ -99,8 +99,12 @@ interface YupError {
   readonly name?: string
   readonly message: string
   readonly path?: string
-  /** `type` is set if the value has another type. */
-  readonly params?: { readonly type?: string }
+  /** `type` is set if the value has another type. The others have the fixed length of a list or a tuple. */
+  readonly params?: {
+    readonly type?: string
+    readonly length?: number
+    readonly spec?: { readonly types?: readonly unknown[] }
+  }
   readonly inner: readonly YupError[]
 }
 
@@ -118,6 +122,7 @@ function validateYup(schema: LibrarySchema, value: unknown): Validation {
     const issues = all.map(({ message, path, params }) => ({
       message,
       expected: params?.type,
+      rule: params?.length ?? params?.spec?.types?.length,
       path: Array.from((path ?? '').matchAll(YUP_STEP), ([step, index, quoted]) =>
         index === undefined ? (quoted ?? step) : Number(index),
       ),
