@@ -6,7 +6,7 @@ export const usage = `Usage: npm run bench growth [-- options]
 
   --sizes N,N,…     how many events the stores have (default: 1e5,1e6,1e7,5e7)
   --entities N      how many the store of very many entities has (default: 1e8)
-  --minutes N       how long the run over time appends, in each manner (default: 10)
+  --minutes N       how long the run over time appends, in each manner (default: 3)
   --most-gib N      it appends no faster than a store of that size allows (default: 40)
   --only PART       only the part "sizes", the part "entities" or the part "time"
   --results FOLDER  where the results are written (${resultsUsage})
@@ -30,7 +30,7 @@ export interface Options {
   readonly help: boolean
 }
 
-const full = { sizes: '1e5,1e6,1e7,5e7', entities: '1e8', seconds: 600, deviceBytes: 1 << 30 }
+const full = { sizes: '1e5,1e6,1e7,5e7', entities: '1e8', seconds: 180, deviceBytes: 1 << 30 }
 const smoke = { sizes: '2000,5000', entities: '20000', seconds: 3, deviceBytes: 16 << 20 }
 
 export function readOptions(words: readonly string[]): Options {

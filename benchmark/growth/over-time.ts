@@ -8,7 +8,7 @@ import { type Manner, type Second, ways } from '../tasks/flat-out.js'
 import { runTask } from '../tasks/run.js'
 import type { FlatOutRun, Minute } from './results.js'
 
-const mostDeviceSeconds = 120
+const mostDeviceSeconds = 60
 
 export interface Bounds {
   readonly seconds: number

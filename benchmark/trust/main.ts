@@ -38,7 +38,7 @@ const orderOf = (nth: number) => ({
 await runProgram({
   name: 'trust',
   events: 'events of each store; those with unique values have five times as many',
-  usual: { events: 200_000, rounds: 15, smoke: 5000 },
+  usual: { events: 200_000, rounds: 9, smoke: 5000 },
   work: async (settings, measure) => {
     const { events: count, folder } = settings
     const events = new EventSource().next(count)
