@@ -522,6 +522,7 @@ describe('a mistake', () => {
     [['read', 'a', '-n', '5', '--last', '2'], 2, /--limit and --last cannot be combined/],
     [['delete', 'a', '-p', '{"a":1}', '-p', '{"b":2}', '--yes'], 2, /--payload is given twice/],
     [['export', 'a', 'b', '-m', '{"a":1}', '-m', '{"b":2}'], 2, /--metadata is given twice/],
+    [['redact', 'a', '--scope', '', '--yes'], 2, /--scope is empty/],
     [['delete', 'a'], 2, /a filter is missing/],
     [['delete', 'a', '--yes'], 2, /a filter is missing/],
     [['read', 'a', '--since', '1/2/2026'], 2, /'1\/2\/2026' is not a time like/],

@@ -137,8 +137,10 @@ test.each([true, false])(
             fact === 'g' && !Array.isArray(payload) ? { w: 1, ...Object(payload) } : undefined,
         }
         const [path, durability] = [temporaryFolder(), 'none'] as const
+        const earlier = await openStore(path, { durability })
+        await earlier.append([...events, END])
+        await earlier.close()
         const first = await openStore(path, { durability, formerly, upcast })
-        await first.append([...events, END])
         if (!isOwn) await first.close()
         await using store = isOwn ? first : await openStore(path, { durability })
         if (hasIndex) await store.indexes.create({ name: 'a', on: 'payload.a' })

@@ -162,3 +162,12 @@ test('a store recognises its own event after JSON.stringify() has changed its nu
   const line = JSON.stringify(await store.latest('a'))
   expect(await store.import([line])).toEqual({ events: 0, skipped: 1 })
 })
+
+test('a program with formerly cannot append two values either, because stored filters would disagree', async () => {
+  const store = await memory({ formerly })
+  await rejectedArgument(
+    () => store.append(held({ quantity: 1, seats: 2 })),
+    'events[0].payload.seats',
+  )
+  await store.append(held({ quantity: 1, seats: 1 }))
+})

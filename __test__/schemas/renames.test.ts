@@ -12,9 +12,12 @@ const count: Fold<number> = { initial: () => 0, apply: (sum) => sum + 1 }
 
 /** The first three events match. */
 async function renamingStore() {
-  const store = await openStore(temporaryFolder(), { formerly })
+  const path = temporaryFolder()
+  const earlier = await openStore(path)
   const payloads = [{ address: 'x' }, { mail: 'x' }, { email: 'x' }, { mail: 'x', email: 'y' }]
-  await store.append(payloads.map((payload) => ({ entity, fact, payload })))
+  await earlier.append(payloads.map((payload) => ({ entity, fact, payload })))
+  await earlier.close()
+  const store = await openStore(path, { formerly })
   await store.append({ entity: 'letter:1', fact: 'sent', payload: { mail: 'x' } })
   return store
 }

@@ -40,6 +40,8 @@ class Page extends Array<number> {
   readonly total = 5
 }
 
+const withTotal = Object.assign([1], { total: 5 })
+
 const text = fc.string({ unit: anyCharacter, maxLength: 5 })
 const { value: anyValue } = fc.letrec((tie) => ({
   value: fc.oneof(
@@ -54,6 +56,7 @@ const { value: anyValue } = fc.letrec((tie) => ({
       ...[new Money(), new Point(), new URL('https://example.org'), new Error('x'), /x/],
       ...[
         Page.of(1),
+        withTotal,
         Symbol('s'),
         () => {},
         { base64: 'AQID' },
@@ -77,7 +80,7 @@ function dataOf(given: unknown, isEmmett = false): unknown {
   if (isEmmett && kindOf(value) === 'BigInt') return `${value}`
   if (['Number', 'String', 'Boolean'].includes(kindOf(value)))
     return value.valueOf() === 0 ? 0 : value.valueOf()
-  if (value instanceof Page) return { ...value }
+  if (Array.isArray(value) && 'total' in value) return { ...value }
   if (Array.isArray(value)) return Array.from(value, (one) => dataOf(one, isEmmett))
   if (kindOf(value) !== 'Object') return value
   const members = Object.entries(value instanceof Money ? { ...value, cents: value.cents } : value)
@@ -105,7 +108,8 @@ function isPlainJson(value: unknown): boolean {
   if (typeof value === 'string') return value.isWellFormed()
   if (value === null || typeof value === 'boolean' || Number.isFinite(value)) return true
   const prototype = typeof value === 'object' && Object.getPrototypeOf(value)
-  if (prototype === Array.prototype) return Array.from(value as []).every(isPlainJson)
+  if (prototype === Array.prototype)
+    return !('total' in value) && Array.from(value as []).every(isPlainJson)
   return prototype === Object.prototype && Object.values(value as object).every(isPlainJson)
 }
 
@@ -193,6 +197,9 @@ test('any value is refused, or every interface reads back an equal one, also aft
   const field = fc.constantFrom('payload', 'metadata')
   const way = fc.noBias(fc.nat(appends.length - 1))
   const nth = fc.noBias(fc.nat(elsewhere.length - 1))
+  for (const way of appends.keys())
+    for (const field of ['payload', 'metadata'])
+      await check({ list: withTotal }, field, way, way % elsewhere.length)
   await fc.assert(fc.property(anyValue, field, way, nth, check), cases(250))
   expect(Math.min(stored.length, refused)).toBeGreaterThan(30)
 

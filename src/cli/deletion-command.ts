@@ -56,6 +56,11 @@ export async function runDeletionCommand(
       'a filter is missing: select the events with --entity, --fact or another filter',
     )
   }
+  // An unset variable in a script would select the whole of a store that has no scopes.
+  if (values.scope?.includes(''))
+    throw new UsageError(
+      "--scope is empty: to select the events without a scope, write --scope-glob ''",
+    )
   if (isPreview) {
     const { id: _, ...found } = await withReader(call, (store) =>
       variant.hide(store, match, { dryRun: true, signal }),

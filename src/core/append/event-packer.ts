@@ -176,7 +176,7 @@ export class EventPacker {
     const encrypts = form === 'encrypted'
     const isExported = given instanceof ExportedPayload
     const plain = isExported ? given.payload : given
-    const names = this.#store?.session?.conversions.aliases?.get(fact as string)
+    const names = this.#store?.session?.conversions.convert?.allNames?.get(fact as string)
     if (isExported) flags |= EVENT_FLAG.exported
     else if (names) refuseTwoValues(schemaInputOf(given, contentType), names, this.#path('payload'))
     const payload =

@@ -75,6 +75,11 @@ export class KnownConversions {
     this.#update()
   }
 
+  /** Whether any field is renamed, or written by an upcast. */
+  get hasAny(): boolean {
+    return this.#written.length + this.#names.size > 0
+  }
+
   /** The facts that have renamed fields. */
   get renamedFacts(): string[] {
     return [...this.#names.keys()]
@@ -117,6 +122,15 @@ export class KnownConversions {
         ? `is among the upcast.writes of a program of this store, but ${advice}. If no program writes it any more, call store.forgetConversions() once`
         : `is among upcast.writes, but ${advice}. If the field was only renamed, write formerly: { registered: { email: 'mail' } } instead of converting it`,
     )
+  }
+
+  /** Refuses the filters of a rule or consumer that was stored before an upcast began to write one of their fields. */
+  checkStored(filters: readonly CheckedFilter[], argument: string): void {
+    for (const filter of filters) {
+      if (isOfFormerName(filter)) continue
+      for (const name in filter.payload)
+        this.refuseWritten(name, [filter], memberPath(`${argument}.payload`, [name]), OUTDATED)
+    }
   }
 
   /** Refuses a program's filters if they test a field that an upcast writes, or a name that the program never reads. */
@@ -191,6 +205,9 @@ const textOf = (aliases: Aliases | undefined, admits = (_: string): boolean => t
 
 const UNFILTERABLE =
   'a filter sees only what is stored: test it in your code, or name the other facts that you mean'
+
+const OUTDATED =
+  'a filter sees only what is stored: change this one so that it does not test that field'
 
 /** Gives a program each field under all names that its own `formerly` does not rule out. */
 function withAliases(own: Convert | undefined, aliases: Aliases): Convert {

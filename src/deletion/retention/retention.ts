@@ -378,6 +378,7 @@ export class RetentionRules {
   /** Applies one rule. A background run passes `isOutdated`, pauses between steps, and stops when the rules change. */
   async #apply(rule: CheckedRule, isOutdated?: () => boolean): Promise<void> {
     if (isOutdated?.()) return
+    this.#session.conversions.checkStored(rule.match, 'rule.match')
     const trace = { path: this.#session.path, name: rule.name, events: 0 }
     await traced(channels.retention, trace, (trace) => this.#hideExpired(rule, trace, isOutdated))
   }

@@ -1,0 +1,47 @@
+// A filter that was stored before an upcast began to write its field is refused, as a new one is.
+import { expect, test, vi } from 'vitest'
+import { tetralog } from '../helpers/command.js'
+import { rejectedArgument } from '../helpers/refusals.js'
+import { openStore, temporaryFolder } from '../helpers/stores.js'
+import { allowWarnings } from '../helpers/warnings.js'
+
+const match = { fact: 'logged', payload: { level: 1 } }
+const logged = { entity: 'log', ...match }
+const upcast = { writes: { logged: ['level'] }, apply: () => undefined }
+
+async function upcastAfter(prepare, path = temporaryFolder()) {
+  const earlier = await openStore(path)
+  await prepare(earlier)
+  await earlier.close()
+  return openStore(path, { upcast })
+}
+
+test('a retention rule expires nothing, and is a problem until it is changed', async () => {
+  allowWarnings('TASK_FAILING')
+  const rule = { name: 'debug', match, maxCount: 1 }
+  const store = await upcastAfter((earlier) => earlier.retention.set(rule))
+  await store.append([logged, logged])
+  const message = expect.stringMatching(/rule 'debug'.*payload\.level is among upcast\.writes/)
+  await vi.waitFor(async () => expect(await store.problems()).toMatchObject([{ message }]), 10_000)
+  expect(await store.all().count()).toBe(2)
+  await store.retention.set({ ...rule, match: { fact: 'logged' } })
+  await vi.waitFor(async () => expect(await store.problems()).toEqual([]), 10_000)
+  expect(await store.all().count()).toBe(1)
+})
+
+test('a pull consumer hands out nothing until it is changed', async () => {
+  const store = await upcastAfter(({ consumers }) =>
+    consumers.create('c', match, { from: 'start' }),
+  )
+  await store.append(logged)
+  await rejectedArgument(() => store.consumers.receive('c'), 'filter.payload.level')
+  await store.consumers.create('c', { fact: 'logged' })
+  expect(await store.consumers.receive('c')).toHaveLength(1)
+})
+
+test('the command that exports the store says that the record stays behind', async () => {
+  const path = temporaryFolder()
+  await upcastAfter((earlier) => earlier.append(logged), path)
+  const { stderr } = await tetralog(['export', path])
+  expect(stderr).toContain('lacks: the record of formerly and upcast')
+})
