@@ -446,6 +446,12 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
   ['a grown tuple of arktype', type(['number', 'string']), [1], 'payload[1]'],
   ['a grown tuple of valibot', v.tuple([v.number(), v.string()]), [1], 'payload[1]'],
   ['a grown tuple of yup', yup.tuple([yup.number(), yup.string()]), [1], 'payload[1]'],
+  [
+    'a higher minimum of converted items',
+    z.array(z.preprocess((a) => a.trim(), z.string())).min(1),
+    [],
+    undefined,
+  ],
   ['a shrunken tuple', z.tuple([z.number()]), [1, 2], undefined],
   ['a fixed length', z.array(z.number()).length(2), [1], 'payload[1]'],
   ['a fixed length of valibot', v.pipe(v.array(v.number()), v.length(2)), [1], 'payload[1]'],

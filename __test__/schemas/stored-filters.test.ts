@@ -45,3 +45,13 @@ test('the command that exports the store says that the record stays behind', asy
   const { stderr } = await tetralog(['export', path])
   expect(stderr).toContain('lacks: the record of formerly and upcast')
 })
+
+test('a running pull consumer stops when another program records the upcast', async () => {
+  const path = temporaryFolder()
+  const writer = await openStore(path, { shared: true })
+  await writer.consumers.create('c', match, { from: 'start' })
+  await writer.append(logged)
+  expect(await writer.consumers.receive('c')).toHaveLength(1)
+  await openStore(path, { shared: true, upcast })
+  await rejectedArgument(() => writer.consumers.receive('c'), 'filter.payload.level')
+})

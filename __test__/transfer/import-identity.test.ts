@@ -338,3 +338,10 @@ test('an edited line of an export is refused if its original is encrypted', asyn
   const edited = { ...line, payload: { ...line.payload, plan: 2 } }
   await expect(importLines(store, [edited])).rejects.toThrow('another fact, payload or metadata')
 })
+
+test('the times that two stores have assigned to the same events may differ', async () => {
+  const lines = Array.from({ length: 2000 }, (_, id) => ({ entity: 'a', fact: 'f', id }))
+  const [one, other] = [await memoryStore(), await memoryStore()]
+  for (const store of [one, other]) await store.import(lines)
+  expect(await importLines(other, await exported(one))).toEqual({ events: 0, skipped: 2000 })
+})

@@ -84,8 +84,7 @@ export function lineReader(): (value: object, json?: string) => ImportedEvent {
       isIdDerived: !hasId(line),
       hasOwnMetadata: true,
       isMapped: hasId(line),
-      hasStoreTime:
-        checkpoint !== undefined && line.occurredAt != null && line.occurredAt === line.recordedAt,
+      hasStoreTime: checkpoint !== undefined && hasStoreTime(line),
       ...(checkpoint !== undefined &&
         ofExport(checkpoint, event as ImportedEvent['event'], line.redacted)),
     }
@@ -184,6 +183,10 @@ function clockOf(line: Line): Bytes | undefined {
     !isHex || time !== undefined || checkpointOf(line) !== undefined || /\D/.test(clock)
   return isCertain ? bytes : clockOfTime(clock, 'clock')
 }
+
+/** The clocks that a store assigns increase with each event, so they can run ahead of the recorded time. */
+const hasStoreTime = ({ occurredAt, recordedAt }: Line): boolean =>
+  Math.abs(Date.parse(String(occurredAt)) - Date.parse(String(recordedAt))) < 1000
 
 /** Whether a time equals a clock, allowing for the clock's finer precision below a millisecond. */
 function isSameTime(clock: Bytes, time: Bytes): boolean {

@@ -21,7 +21,7 @@ import { unlessAborted } from '../../core/loop/abort.js'
 import { Locks } from '../../core/loop/locks.js'
 import { now, stringifyJson, wait } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
-import { refuseWrittenDue, withStoredNames } from '../due.js'
+import { withStoredNames } from '../due.js'
 import { refuseWithoutFilter } from '../omissions.js'
 import type { RecordsUpdate } from '../ownership/owners.js'
 import { consumerOwners } from '../ownership/owners.js'
@@ -253,14 +253,11 @@ export class PullConsumerRegistry {
     if (record === undefined)
       throw await unknownConsumer(state, name, ': create it first, with consumers.create()')
     const { filters, order, due, pull, after } = record
-    if (pull === undefined)
-      throw invalidArgument(
-        'name',
-        `is ${describe(name)}, which is not a pull consumer: close its handler, and call consumers.create()`,
-      )
-    session.conversions.checkStored(filters, 'filter')
-    refuseWrittenDue(due, filters, session.conversions)
-    return { name, filters, order, due, pull, start: after }
+    if (pull !== undefined) return { name, filters, order, due, pull, start: after }
+    throw invalidArgument(
+      'name',
+      `is ${describe(name)}, which is not a pull consumer: close its handler, and call consumers.create()`,
+    )
   }
 
   /** Whether the consumer is running here without being used. */

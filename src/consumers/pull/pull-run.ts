@@ -5,6 +5,7 @@ import type { WriterContext } from '../../core/context.js'
 import { consumerRunning, hasCode } from '../../core/errors/errors.js'
 import { clearInterval, now, setInterval } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
+import { refuseWrittenDue } from '../due.js'
 import { consumerOwners } from '../ownership/owners.js'
 import { Ownership } from '../ownership/ownership.js'
 import type { OwnerReply } from '../ownership/protocol.js'
@@ -23,6 +24,7 @@ export class PullRun {
   /** Resolves when the checkpoint is saved and the name is released. Rejects with the error that ended the run, if any. */
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
+  readonly #definition: PullDefinition
   readonly #selection: string
   readonly #terms: Pick<
     ReceiveReply,
@@ -90,6 +92,7 @@ export class PullRun {
     { ended }: Ownership<LogConsumer>,
   ) {
     this.#consumer = consumer
+    this.#definition = definition
     this.#selection = selectionOf(definition)
     const { leaseMs, durability, globalConcurrency, rateLimit } = definition.pull
     const isLimited = (globalConcurrency ?? rateLimit) !== undefined
@@ -117,12 +120,21 @@ export class PullRun {
 
   /** Handles one request. Returns undefined if the run has ended. */
   async request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
+    if (request.to === 'receive') this.#refuseIfUpcast()
     this.#calledAt = now()
     const value = await this.#reply(request, signal)
     this.#calledAt = now()
     if (value !== undefined) return { value }
     if (!signal?.aborted) await this.stopped
     return undefined
+  }
+
+  /** A program may begin to upcast a field at any time after the consumer was defined. */
+  #refuseIfUpcast(): void {
+    const { filters, due } = this.#definition
+    const { conversions } = this.#consumer.state.context.session
+    conversions.checkStored(filters, 'filter')
+    refuseWrittenDue(due, filters, conversions)
   }
 
   async #reply(

@@ -87,7 +87,7 @@ function lostMembers(instance: object, inherited: Inherited): string | undefined
 /** Says why an array is refused, if it has named members. Counting its values is much faster than listing its keys. */
 export function arrayProblem(array: readonly unknown[]): string | undefined {
   if (Object.values(array).length <= array.length) return undefined
-  return `is an array, and JSON would lose its member '${Object.keys(array).at(-1)}': pass [...array]`
+  return `is an array, and JSON would lose its member '${Object.keys(array).at(-1)}': pass an object`
 }
 
 /** Says why an instance without a `toJSON()` is refused, if it has data that JSON omits. */

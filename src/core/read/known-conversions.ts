@@ -126,6 +126,7 @@ export class KnownConversions {
 
   /** Refuses the filters of a rule or consumer that was stored before an upcast began to write one of their fields. */
   checkStored(filters: readonly CheckedFilter[], argument: string): void {
+    if (this.#written.length === 0) return
     for (const filter of filters) {
       if (isOfFormerName(filter)) continue
       for (const name in filter.payload)

@@ -75,11 +75,24 @@ function absentItem(
     const list = keys.reduce((at, key) => (isObject(at) ? at[key] : undefined), payload)
     if (!Array.isArray(list) || typeof length !== 'number' || list.length >= length) continue
     const longer = Array.from({ length: length + 1 }, (_, nth) => list[nth] ?? list[0])
-    const others = validator.validate(replaced(payload, [keys], () => longer)).issues ?? []
+    const others = issuesOfProbe(
+      validator,
+      replaced(payload, [keys], () => longer),
+    )
     if (others.some((one) => limitOf(one) === length && isDeepStrictEqual(keysOf(one), keys)))
       return [...keys, list.length]
   }
   return undefined
+}
+
+/** A check that throws for made-up items says nothing about the payload. */
+function issuesOfProbe(validator: Validator, probe: unknown): readonly Issue[] {
+  try {
+    return validator.validate(probe).issues ?? []
+  } catch (error) {
+    if (error instanceof CheckFailure) return []
+    throw error
+  }
 }
 
 const limitOf = ({ minimum, maximum, rule, requirement }: Issue): unknown =>
