@@ -1,5 +1,6 @@
 // A filter that was stored before an upcast began to write its field is refused, as a new one is.
 import { expect, test, vi } from 'vitest'
+import type { Store } from '../../index.js'
 import { tetralog } from '../helpers/command.js'
 import { rejectedArgument } from '../helpers/refusals.js'
 import { openStore, temporaryFolder } from '../helpers/stores.js'
@@ -9,7 +10,7 @@ const match = { fact: 'logged', payload: { level: 1 } }
 const logged = { entity: 'log', ...match }
 const upcast = { writes: { logged: ['level'] }, apply: () => undefined }
 
-async function upcastAfter(prepare, path = temporaryFolder()) {
+async function upcastAfter(prepare: (store: Store) => Promise<unknown>, path = temporaryFolder()) {
   const earlier = await openStore(path)
   await prepare(earlier)
   await earlier.close()

@@ -109,7 +109,7 @@ function isPlainJson(value: unknown): boolean {
   if (value === null || typeof value === 'boolean' || Number.isFinite(value)) return true
   const prototype = typeof value === 'object' && Object.getPrototypeOf(value)
   if (prototype === Array.prototype)
-    return !('total' in value) && Array.from(value as []).every(isPlainJson)
+    return value !== withTotal && Array.from(value as []).every(isPlainJson)
   return prototype === Object.prototype && Object.values(value as object).every(isPlainJson)
 }
 

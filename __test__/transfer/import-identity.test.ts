@@ -333,9 +333,9 @@ test('an edited line of an export is refused if its original is encrypted', asyn
     payload: { name: 'Ada', plan: 1 },
     encrypt,
   })
-  const [line] = await exported(store)
+  const line = (await exported(store))[0] as EventJson
   expect(await importLines(store, [line])).toEqual({ events: 0, skipped: 1 })
-  const edited = { ...line, payload: { ...line.payload, plan: 2 } }
+  const edited = { ...line, payload: { ...Object(line.payload), plan: 2 } }
   await expect(importLines(store, [edited])).rejects.toThrow('another fact, payload or metadata')
 })
 

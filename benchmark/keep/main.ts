@@ -6,7 +6,7 @@ import { runProgram } from '../program.js'
 await runProgram({
   name: 'keep',
   events: 'events of compaction and backup; the other measurements have a quarter or a tenth',
-  usual: { events: 2_000_000, rounds: 5, smoke: 20_000 },
+  usual: { events: 2_000_000, rounds: 3, smoke: 20_000 },
   work: async (settings, measure) => {
     const { events } = settings
     const small = { ...settings, events: events / 10 }

@@ -6,7 +6,7 @@ import { measureCompression } from './compression.js'
 await runProgram({
   name: 'storage',
   events: 'events of the store with small payloads; the one with large payloads has a tenth',
-  usual: { events: 1_000_000, rounds: 7, smoke: 5000 },
+  usual: { events: 1_000_000, rounds: 5, smoke: 5000 },
   async work(settings, measure) {
     await measureCompression(settings, measure)
     await measureBucket(settings, measure)
