@@ -448,7 +448,7 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
   ['a grown tuple of yup', yup.tuple([yup.number(), yup.string()]), [1], 'payload[1]'],
   [
     'a higher minimum of converted items',
-    z.array(z.preprocess((a) => a.trim(), z.string())).min(1),
+    z.array(z.preprocess((a: string) => a.trim(), z.string())).min(1),
     [],
     undefined,
   ],
@@ -460,14 +460,14 @@ testOfWriter.each<[string, unknown, unknown, string | undefined]>([
   ['a higher minimum of valibot', v.pipe(v.array(v.number()), v.minLength(1)), [], undefined],
   [
     'a transform that throws',
-    z.object({ a: z.preprocess((a) => a.trim(), z.string()) }),
+    z.object({ a: z.preprocess((a: string) => a.trim(), z.string()) }),
     {},
     'payload',
   ],
   [
     'a check of yup that throws',
     yup.object({
-      a: yup.string().test((a) => a.length > 1),
+      a: yup.string().test((a) => (a as string).length > 1),
     }),
     {},
     'payload',
@@ -501,7 +501,7 @@ test('the exception of a schema for a personal payload is withheld', async () =>
 })
 
 test('an append is refused if its schema throws for its own output', async () => {
-  const seats = z.preprocess((text) => text.split(','), z.array(z.string()))
+  const seats = z.preprocess((text: string) => text.split(','), z.array(z.string()))
   const store = await openStore(temporaryFolder(), { schemas: { held: z.object({ seats }) } })
   await expect(store.append(held({ seats: 'a,b' }))).rejects.toThrow('throws for its own output')
   expect(await store.all().count()).toBe(0)
