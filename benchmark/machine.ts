@@ -43,12 +43,19 @@ export function describeRun(folder: string, results: string): Header {
 function describeMachine(folder: string): Machine {
   const cpus = os.cpus()
   return {
-    cpu: cpus[0]?.model.trim() ?? 'unknown',
+    cpu: `${cpus[0]?.model.trim() ?? 'unknown'}${cpuFamily()}`,
     cores: cpus.length,
     memoryGiB: Math.round(os.totalmem() / 2 ** 30),
     system: `${os.type()} ${os.release()} ${os.arch()}`,
     fileSystem: fileSystemOf(folder),
   }
+}
+
+/** Virtual machines show the same model for processors of different generations. */
+function cpuFamily(): string {
+  if (process.platform !== 'linux') return ''
+  const [, family] = /^cpu family\s*: (\d+)/m.exec(readFileSync('/proc/cpuinfo', 'utf8')) ?? []
+  return family === undefined ? '' : ` (family ${family})`
 }
 
 /** Gives the versions of Node.js and Tetralog, and how the addon was built. */
