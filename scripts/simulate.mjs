@@ -15,8 +15,7 @@ const USAGE = `Usage: npm run simulate -- [options]
 
   --seeds N, or N-M  the seeds to run; 1-300 by default
   --mode NAME        embedded, connected or nodes; by default the seed decides
-  --workload NAME    consumers, dead-letters, expiry, resets, commands, contention, encryption,
-                     declarations, tables, schemas, transfers or operator; by default the seed decides
+  --workload NAME    one of those in docs/internals/determinism.md; by default the seed decides
   --trace            print every step
   --twice            run each seed twice, and fail if its steps differ
   --mutant NAME      put back a fault from scripts/mutants/races.mjs, by default in its mode and workload

@@ -19,6 +19,7 @@ import { subscribers } from './workloads/subscribers.js'
 import { tables } from './workloads/tables.js'
 import { transactions } from './workloads/transactions.js'
 import { transfers } from './workloads/transfers.js'
+import { upcasts } from './workloads/upcasts.js'
 
 const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   consumers: consumers('consumers'),
@@ -38,6 +39,7 @@ const WORKLOADS: Record<string, (mode: Mode) => Promise<void>> = {
   transfers,
   subscribers,
   limits,
+  upcasts,
 }
 
 /** Small sizes let a dozen keys take the paths that otherwise need thousands. */

@@ -1,4 +1,5 @@
 // A filter that was stored before an upcast began to write its field is refused, as a new one is.
+import { setTimeout } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import type { Store } from '../../index.js'
 import { tetralog } from '../helpers/command.js'
@@ -55,4 +56,37 @@ test('a running pull consumer stops when another program records the upcast', as
   expect(await writer.consumers.receive('c')).toHaveLength(1)
   await openStore(path, { shared: true, upcast })
   await rejectedArgument(() => writer.consumers.receive('c'), 'filter.payload.level')
+})
+
+const inNewShape = { ...logged, payload: { level: 'error' } }
+
+test.for([
+  ['stopped', false],
+  ['running', true],
+] as const)('a %s pull consumer misses nothing before it is changed', async ([, isRunning]) => {
+  const path = temporaryFolder()
+  const writer = await openStore(path, { shared: true })
+  await writer.consumers.create('c', match, { from: 'start' })
+  if (!isRunning) await writer.close()
+  const store = await openStore(path, { shared: true, upcast })
+  const { position } = await store.append(inNewShape)
+  await rejectedArgument(() => store.consumers.receive('c'), 'filter.payload.level')
+  // A consumer that was reading would have passed the event by now.
+  await setTimeout(300)
+  await store.consumers.create('c', { fact: 'logged' })
+  expect(await store.consumers.receive('c')).toMatchObject([{ event: { position } }])
+})
+
+test("a worker of the earlier release stops, and the next release's worker continues", async () => {
+  const path = temporaryFolder()
+  const earlier = await openStore(path, { shared: true })
+  const options = { from: 'start', distribute: true } as const
+  const outdated = await earlier.consume('c', match, () => {}, options)
+  const stopping = outdated.stopped.catch((error) => error)
+  const store = await openStore(path, { shared: true, upcast })
+  const { position } = await store.append(inNewShape)
+  expect(await stopping).toMatchObject({ argument: 'filter.payload.level' })
+  const handled = Promise.withResolvers<number>()
+  await store.consume('c', { fact: 'logged' }, (event) => handled.resolve(event.position), options)
+  expect(await handled.promise).toBe(position)
 })

@@ -85,7 +85,7 @@ export const FOLDS: Part = {
     context.queue.needs = programNeeds(context)
     // A limited token's store shares the conversions of the whole one, and runs no folds.
     if (context.access.limits === undefined)
-      context.session.conversions.watchAliases(() => recentStates(context).clear())
+      context.session.conversions.watch(() => recentStates(context).clear())
   },
   attachLimited(context, token) {
     contention.set(context, new OwnContention(contention(token.whole), (key) => ownKey(token, key)))

@@ -6,6 +6,7 @@ import type { Effect, NewValue } from '../../../src/core/calls/writer.js'
 import { Health } from '../../../src/core/health/health.js'
 import type { StoreInfo } from '../../../src/core/info.js'
 import { systemTime } from '../../../src/core/loop/time.js'
+import { KnownConversions } from '../../../src/core/read/known-conversions.js'
 import type { Session } from '../../../src/core/read/session.js'
 import { encodeRecord } from '../../../src/core/state/records.js'
 import type { StateLog } from '../../../src/core/state/state-log.js'
@@ -38,6 +39,7 @@ test('a rule that is removed while it is applied hides nothing more', async () =
       path: 'store',
       health: new Health(),
       specOf: () => new Uint8Array(),
+      conversions: new KnownConversions(),
     } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,
@@ -85,6 +87,7 @@ test('a rule is applied each minute while files are compacted, however long that
       path: 'store',
       health: new Health(),
       specOf: () => new Uint8Array(),
+      conversions: new KnownConversions(),
     } as unknown as Session,
     state as unknown as StateLog,
     { readOnly: false } as StoreInfo,

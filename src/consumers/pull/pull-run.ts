@@ -5,6 +5,7 @@ import type { WriterContext } from '../../core/context.js'
 import { consumerRunning, hasCode } from '../../core/errors/errors.js'
 import { clearInterval, now, setInterval } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
+import type { KnownConversions } from '../../core/read/known-conversions.js'
 import { refuseWrittenDue } from '../due.js'
 import { consumerOwners } from '../ownership/owners.js'
 import { Ownership } from '../ownership/ownership.js'
@@ -24,7 +25,6 @@ export class PullRun {
   /** Resolves when the checkpoint is saved and the name is released. Rejects with the error that ended the run, if any. */
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
-  readonly #definition: PullDefinition
   readonly #selection: string
   readonly #terms: Pick<
     ReceiveReply,
@@ -48,6 +48,8 @@ export class PullRun {
       hold: (call) => consumerOwners(context).hold(name, owner, call),
       async prepare() {
         const definition = await define()
+        const refusal = refusalOfOutdated(definition, context.session.conversions)
+        if (refusal !== undefined) throw refusal
         const { order, due } = definition
         const pull = pullPolicyOf(definition)
         const options = {
@@ -92,7 +94,6 @@ export class PullRun {
     { ended }: Ownership<LogConsumer>,
   ) {
     this.#consumer = consumer
-    this.#definition = definition
     this.#selection = selectionOf(definition)
     const { leaseMs, durability, globalConcurrency, rateLimit } = definition.pull
     const isLimited = (globalConcurrency ?? rateLimit) !== undefined
@@ -101,7 +102,18 @@ export class PullRun {
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()
     }, IDLE_MS / 4).unref()
-    this.stopped = ended.catch(throwUnlessNameLost).finally(() => clearInterval(idle))
+    const { conversions } = consumer.state.context.session
+    const stopIfOutdated = (): void => {
+      const refusal = refusalOfOutdated(definition, conversions)
+      if (refusal !== undefined) consumer.onFailure(refusal)
+    }
+    const stopWatching = conversions.watch(stopIfOutdated)
+    // The record may have changed while the run was being prepared.
+    stopIfOutdated()
+    this.stopped = ended.catch(throwUnlessNameLost).finally(() => {
+      clearInterval(idle)
+      stopWatching()
+    })
     // The error reaches callers through `request()`, so it is not an unhandled rejection.
     this.stopped.catch(() => {})
   }
@@ -120,21 +132,12 @@ export class PullRun {
 
   /** Handles one request. Returns undefined if the run has ended. */
   async request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
-    if (request.to === 'receive') this.#refuseIfUpcast()
     this.#calledAt = now()
     const value = await this.#reply(request, signal)
     this.#calledAt = now()
     if (value !== undefined) return { value }
     if (!signal?.aborted) await this.stopped
     return undefined
-  }
-
-  /** A program may begin to upcast a field at any time after the consumer was defined. */
-  #refuseIfUpcast(): void {
-    const { filters, due } = this.#definition
-    const { conversions } = this.#consumer.state.context.session
-    conversions.checkStored(filters, 'filter')
-    refuseWrittenDue(due, filters, conversions)
   }
 
   async #reply(
@@ -170,6 +173,23 @@ export class PullRun {
   async stop(): Promise<void> {
     await this.#consumer.end()
     await this.stopped.catch(() => {})
+  }
+}
+
+/**
+ * Returns an error if a program has begun to upcast a field that the consumer tests. Such a consumer must not run,
+ * because its checkpoint would pass the events that its corrected filter matches.
+ */
+export function refusalOfOutdated(
+  { filters, due }: Pick<PullDefinition, 'filters' | 'due'>,
+  conversions: KnownConversions,
+): unknown {
+  try {
+    conversions.checkStored(filters, 'filter')
+    refuseWrittenDue(due, filters, conversions)
+    return undefined
+  } catch (error) {
+    return error
   }
 }
 

@@ -38,7 +38,7 @@ export class KnownConversions {
    * undefined if there are none, and stays the same object until they change.
    */
   aliases: Aliases | undefined
-  readonly #aliasListeners = new Set<() => void>()
+  readonly #listeners = new Set<() => void>()
   #given: ConversionRecord
   #stored = NO_CONVERSIONS
   #written: readonly WrittenField[] = []
@@ -95,10 +95,13 @@ export class KnownConversions {
     return textOf(this.aliases, admits)
   }
 
-  /** Calls back when `aliases` has changed, which may be during a read. Returns a function that unsubscribes. */
-  watchAliases(listener: () => void): () => void {
-    this.#aliasListeners.add(listener)
-    return () => void this.#aliasListeners.delete(listener)
+  /**
+   * Calls back when `aliases` or the written fields have changed, which may be during a read. Returns a function that
+   * unsubscribes.
+   */
+  watch(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
   }
 
   /** Whether an upcast may write a field in a fact that `admits` accepts. */
@@ -126,12 +129,14 @@ export class KnownConversions {
 
   /** Refuses the filters of a rule or consumer that was stored before an upcast began to write one of their fields. */
   checkStored(filters: readonly CheckedFilter[], argument: string): void {
-    if (this.#written.length === 0) return
-    for (const filter of filters) {
-      if (isOfFormerName(filter)) continue
-      for (const name in filter.payload)
-        this.refuseWritten(name, [filter], memberPath(`${argument}.payload`, [name]), OUTDATED)
-    }
+    for (const filter of filters) this.#refuseWrittenIn(filter, argument, OUTDATED)
+  }
+
+  #refuseWrittenIn(filter: CheckedFilter, argument: string, advice: string): void {
+    if (isOfFormerName(filter)) return
+    for (const name in filter.payload)
+      if (this.isWritten(name, (fact) => admitsFact(filter, fact)))
+        this.refuseWritten(name, [filter], memberPath(`${argument}.payload`, [name]), advice)
   }
 
   /** Refuses a program's filters if they test a field that an upcast writes, or a name that the program never reads. */
@@ -140,10 +145,7 @@ export class KnownConversions {
     for (const filter of filters) {
       const { payload } = filter
       if (payload === undefined || isOfFormerName(filter)) continue
-      const pathOf = (name: string) => memberPath(`${argument}.payload`, [name])
-      for (const name in payload)
-        if (this.isWritten(name, (fact) => admitsFact(filter, fact)))
-          this.refuseWritten(name, [filter], pathOf(name), UNFILTERABLE)
+      this.#refuseWrittenIn(filter, argument, UNFILTERABLE)
       for (const [fact, fields] of this.#ownNames) {
         for (const [field, names] of fields) {
           const former = names.find((name) => name !== field && Object.hasOwn(payload, name))
@@ -152,7 +154,7 @@ export class KnownConversions {
           const isTested = (one: CheckedFilter) => Object.hasOwn(one.payload ?? {}, field)
           if (declared?.hasNames(fact, names) && filters.some(isTested)) continue
           throw invalidArgument(
-            pathOf(former),
+            memberPath(`${argument}.payload`, [former]),
             `is a former name in '${fact}' events: write '${field}', which matches the older events too, or name the other facts that you mean`,
           )
         }
@@ -173,6 +175,7 @@ export class KnownConversions {
   #update(): void {
     const { own } = this
     const { renamed, written } = withProgram(this.#stored, this.#given)
+    const writtenBefore = stringifyJson(this.#written)
     // A program that has an upcast knows best what it reads.
     this.#written = own?.writes === undefined ? written : this.#given.written
     const names = new Map<string, Map<string, readonly string[]>>()
@@ -191,9 +194,10 @@ export class KnownConversions {
     this.#names = names
     this.convert =
       allNames.size === 0 ? own : Object.assign(withAliases(own, aliases), { allNames })
-    if (textOf(aliases) === textOf(this.aliases)) return
-    this.aliases = aliases.size === 0 ? undefined : aliases
-    for (const listener of this.#aliasListeners) listener()
+    if (textOf(aliases) !== textOf(this.aliases))
+      this.aliases = aliases.size === 0 ? undefined : aliases
+    else if (stringifyJson(this.#written) === writtenBefore) return
+    for (const listener of this.#listeners) listener()
   }
 }
 

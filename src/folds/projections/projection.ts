@@ -307,7 +307,7 @@ class FoldProjection<S, E extends EventType> implements Projection<S> {
         this.#afterRestore(error, signal),
       )
       stopWatchingView = this.#context.access.onViewChanged?.(() => this.#startRebuild())
-      stopWatchingAliases = session.conversions.watchAliases(() => {
+      stopWatchingAliases = session.conversions.watch(() => {
         if (this.#saved.isBeforeRename) this.#startRebuild()
       })
       if (this.#needsRebuild) this.#startRebuild()
