@@ -90,3 +90,32 @@ test("a worker of the earlier release stops, and the next release's worker conti
   await store.consume('c', { fact: 'logged' }, (event) => handled.resolve(event.position), options)
   expect(await handled.promise).toBe(position)
 })
+
+test('a lease from before the upcast can still be settled', async () => {
+  const path = temporaryFolder()
+  const writer = await openStore(path, { shared: true })
+  await writer.consumers.create('c', match, { from: 'start' })
+  await writer.append(logged)
+  const done = (await writer.consumers.receive('c')).map(({ lease }) => lease)
+  const store = await openStore(path, { shared: true, upcast })
+  await writer.consumers.settle('c', { done })
+  await store.consumers.create('c', { fact: 'logged' })
+  expect(await store.consumers.receive('c')).toEqual([])
+})
+
+test('an outdated pull consumer is a problem, until the record is forgotten', async () => {
+  const path = temporaryFolder()
+  const upgraded = await upcastAfter(
+    ({ consumers }) => consumers.create('c', match, { from: 'start' }),
+    path,
+  )
+  await upgraded.append(logged)
+  await upgraded.close()
+  // This program does not write the field, but another one may.
+  const store = await openStore(path, { upcast: { ...upcast, writes: { logged: ['text'] } } })
+  const message = expect.stringMatching(/'c' has stopped reading.*level.*forgetConversions/)
+  expect(await store.problems()).toMatchObject([{ code: 'CONSUMER_FAILING', name: 'c', message }])
+  await rejectedArgument(() => store.consumers.receive('c'), 'filter.payload.level')
+  await store.forgetConversions()
+  expect(await store.consumers.receive('c', { waitMs: 5000 })).toHaveLength(1)
+})

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { describe, isRecord } from '../core/errors/describe.js'
 import { invalidArgument } from '../core/errors/errors.js'
 import type { CheckedFilter } from '../core/read/checked-filter.js'
-import type { KnownConversions } from '../core/read/known-conversions.js'
+import type { FilterOrigin, KnownConversions } from '../core/read/known-conversions.js'
 import { checkMemberPath, shownPath } from '../core/read/member-path.js'
 import { integer, readFields } from '../core/validate/options.js'
 import { NS_PER_MS, readTime } from '../core/validate/time.js'
@@ -69,12 +69,13 @@ export function refuseWrittenDue(
   due: CheckedDue | undefined,
   filters: readonly CheckedFilter[],
   conversions: KnownConversions,
+  origin: FilterOrigin = 'own',
 ): void {
   const [part, field] = due?.at ?? []
   if (part !== 'payload' || field === undefined) return
   const advice =
     'a timer reads its time from the stored event: name a field that is stored as it is read'
-  conversions.refuseWritten(field, filters, 'options.due.at', advice)
+  conversions.refuseWritten(field, filters, 'options.due.at', advice, origin)
 }
 
 /** Adds the former paths of a stored consumer with the same field, unless `due` has its own. */

@@ -2,6 +2,7 @@
 
 import { GET_CONSUMERS } from '../consumers/calls.js'
 import { revealed, withReadableError } from '../consumers/encrypted-errors.js'
+import { describeOutdated, refusalOfOutdated } from '../consumers/pull/outdated.js'
 import { type ConsumerRecord, decodeConsumer } from '../consumers/state/records.js'
 import type { StoreContext } from '../core/context.js'
 import type { Finding } from '../core/health/conditions.js'
@@ -52,12 +53,14 @@ export async function consumerProblems(
     for (const [nth, { value }] of page.entries()) {
       const saved = infos[nth]
       if (saved === undefined) continue
+      const record = decodeConsumer(value)
+      const refusal = record.pull && refusalOfOutdated(record, context.session.conversions)
       // Problems end up in logs and alerts, so a message that may be personal is left encrypted.
       const info = await withReadableError(undefined, {
         ...saved,
+        ...(refusal && { problem: describeOutdated(saved.name, refusal) }),
         error: saved.error && errors[nth],
       })
-      const record = decodeConsumer(value)
       const isIdle = !info.running && !isReadOnly && !hasBlockedWorker(context, info.name)
       const isStopped = isIdle && (await hasWork(info, record))
       problems.push(...(record.isExternal ? ofProjection : ofConsumer)(info, isStopped, record))

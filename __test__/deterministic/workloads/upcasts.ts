@@ -7,6 +7,7 @@ import { fail, note, sleep } from '../scheduler.js'
 import { type Failure, World } from '../world.js'
 
 const upcast = { writes: { logged: ['level'] }, apply: () => undefined }
+const earlierUpcast = { ...upcast, writes: { logged: ['text'] } }
 const OLD_FILTER = { fact: 'logged', payload: { level: 1 } }
 
 const isOutdated = ({ message = '' }: Failure): boolean => message.includes('upcast.writes')
@@ -17,12 +18,13 @@ export async function upcasts(mode: Mode): Promise<void> {
   /** The positions of the events in the new shape. */
   const expected: number[] = []
   const received = new Set<number>()
+  const older = chance(0.5) ? { upcast: earlierUpcast } : {}
   let isCreated = false
 
   world.deployment.deploy = async (machine, open) => {
     if (isCreated && machine.hasProgram && chance(0.7)) upgraded.add(machine)
     note(`the release is ${upgraded.has(machine) ? 'newer' : 'older'}`)
-    return open(upgraded.has(machine) ? { upcast } : {})
+    return open(upgraded.has(machine) ? { upcast } : older)
   }
 
   async function create(store: Store): Promise<void> {

@@ -39,7 +39,7 @@ import {
 } from './calls.js'
 import { whileRenewing } from './held-leases.js'
 import { checkDefinition, checkReceive, checkSettle, selectionOf } from './options.js'
-import { PullRun, refusalOfOutdated } from './pull-run.js'
+import { PullRun } from './pull-run.js'
 
 /** While a consumer changes its owner, calls retry every `RETRY_MS` for up to `FAILOVER_MS`. */
 const RETRY_MS = 50
@@ -113,7 +113,6 @@ export class PullConsumerRegistry {
   }
 
   async #isInUse(name: string, record: ConsumerRecord, byWorkers: boolean): Promise<boolean> {
-    if (refusalOfOutdated(record, this.#contextOf().session.conversions) !== undefined) return false
     // If the record lists workers, they may be about to reconnect after a restart. Starting a run lets them count.
     const run = record.leasing?.workers?.length
       ? await this.#find(name)

@@ -5,8 +5,6 @@ import type { WriterContext } from '../../core/context.js'
 import { consumerRunning, hasCode } from '../../core/errors/errors.js'
 import { clearInterval, now, setInterval } from '../../core/loop/platform.js'
 import { within } from '../../core/loop/time.js'
-import type { KnownConversions } from '../../core/read/known-conversions.js'
-import { refuseWrittenDue } from '../due.js'
 import { consumerOwners } from '../ownership/owners.js'
 import { Ownership } from '../ownership/ownership.js'
 import type { OwnerReply } from '../ownership/protocol.js'
@@ -15,6 +13,7 @@ import { newOwner, prepare } from '../run/start.js'
 import type { PullDefinition, PullReplies, PullRequest, PullStatus, ReceiveReply } from './calls.js'
 import { LeaseDispatcher } from './lease-dispatcher.js'
 import { pullPolicyOf, selectionOf } from './options.js'
+import { describeOutdated, refusalOfOutdated } from './outdated.js'
 
 /** A run ends after it has been unused for this long. The next call starts a new one. */
 const IDLE_MS = 10_000
@@ -26,10 +25,13 @@ export class PullRun {
   readonly stopped: Promise<void>
   readonly #consumer: LogConsumer<LeaseDispatcher>
   readonly #selection: string
+  readonly #isCurrent: () => Promise<boolean>
   readonly #terms: Pick<
     ReceiveReply,
     'leaseMs' | 'generation' | 'durability' | 'nodeLease' | 'isLimited'
   >
+  /** The error for each `receive()`, once an upcast has outdated the definition. */
+  #refusal: Error | undefined
   #calledAt = now()
   /** The time of the last `receive()`. Unlike workers, its callers need not have a request open at all times. */
   #polledAt = Number.NEGATIVE_INFINITY
@@ -48,8 +50,6 @@ export class PullRun {
       hold: (call) => consumerOwners(context).hold(name, owner, call),
       async prepare() {
         const definition = await define()
-        const refusal = refusalOfOutdated(definition, context.session.conversions)
-        if (refusal !== undefined) throw refusal
         const { order, due } = definition
         const pull = pullPolicyOf(definition)
         const options = {
@@ -66,13 +66,17 @@ export class PullRun {
         const prepared = await prepare(job, definition.worker !== 'standby')
         const { origin, earlier } = prepared
         const terms = { generation: origin.generation, nodeLease }
+        const isCurrent = async () => {
+          await context.session.catchUp?.()
+          return nodeLease === (await leaseOf())
+        }
         return () => {
           const consumer = new LogConsumer(
             prepared,
             pull,
             (own) => new LeaseDispatcher(own, pull, earlier),
           )
-          const run = new PullRun(consumer, definition, terms, ownership)
+          const run = new PullRun(consumer, definition, terms, ownership, isCurrent)
           started = earlier === undefined ? Promise.resolve(run) : run.#inherit()
           return consumer
         }
@@ -92,7 +96,9 @@ export class PullRun {
     definition: PullDefinition,
     run: Pick<ReceiveReply, 'generation' | 'nodeLease'>,
     { ended }: Ownership<LogConsumer>,
+    isCurrent: () => Promise<boolean>,
   ) {
+    this.#isCurrent = isCurrent
     this.#consumer = consumer
     this.#selection = selectionOf(definition)
     const { leaseMs, durability, globalConcurrency, rateLimit } = definition.pull
@@ -102,14 +108,7 @@ export class PullRun {
     const idle = setInterval(() => {
       if (!this.isInUse && now() - this.#calledAt >= IDLE_MS) void this.stop()
     }, IDLE_MS / 4).unref()
-    const { conversions } = consumer.state.context.session
-    const stopIfOutdated = (): void => {
-      const refusal = refusalOfOutdated(definition, conversions)
-      if (refusal !== undefined) consumer.onFailure(refusal)
-    }
-    const stopWatching = conversions.watch(stopIfOutdated)
-    // The record may have changed while the run was being prepared.
-    stopIfOutdated()
+    const stopWatching = this.#watchUpcasts(definition)
     this.stopped = ended.catch(throwUnlessNameLost).finally(() => {
       clearInterval(idle)
       stopWatching()
@@ -132,12 +131,35 @@ export class PullRun {
 
   /** Handles one request. Returns undefined if the run has ended. */
   async request(request: PullRequest, signal: AbortSignal | undefined): Promise<OwnerReply> {
+    if (request.to === 'receive' && this.#refusal !== undefined) {
+      // Another node may have taken over, with a corrected filter.
+      const refusal = this.#refusal
+      if (await this.#isCurrent()) throw refusal
+      return undefined
+    }
     this.#calledAt = now()
     const value = await this.#reply(request, signal)
     this.#calledAt = now()
     if (value !== undefined) return { value }
     if (!signal?.aborted) await this.stopped
     return undefined
+  }
+
+  /**
+   * Stops reading once the definition is outdated, because the checkpoint would pass the events that a corrected filter
+   * matches. The run continues, so that leases can be settled. Returns a function that stops watching.
+   */
+  #watchUpcasts(definition: PullDefinition): () => void {
+    const { conversions } = this.#consumer.state.context.session
+    const check = (): void => {
+      const wasOutdated = this.#refusal !== undefined
+      this.#refusal = refusalOfOutdated(definition, conversions)
+      if (this.#refusal !== undefined)
+        this.#consumer.stopReading(describeOutdated(definition.name, this.#refusal))
+      else if (wasOutdated) void this.stop()
+    }
+    check()
+    return conversions.watch(check)
   }
 
   async #reply(
@@ -173,23 +195,6 @@ export class PullRun {
   async stop(): Promise<void> {
     await this.#consumer.end()
     await this.stopped.catch(() => {})
-  }
-}
-
-/**
- * Returns an error if a program has begun to upcast a field that the consumer tests. Such a consumer must not run,
- * because its checkpoint would pass the events that its corrected filter matches.
- */
-export function refusalOfOutdated(
-  { filters, due }: Pick<PullDefinition, 'filters' | 'due'>,
-  conversions: KnownConversions,
-): unknown {
-  try {
-    conversions.checkStored(filters, 'filter')
-    refuseWrittenDue(due, filters, conversions)
-    return undefined
-  } catch (error) {
-    return error
   }
 }
 

@@ -239,6 +239,12 @@ export class LogConsumer<D extends DeliveryStrategy = DeliveryStrategy>
     this.#wake()
   }
 
+  /** Reads no further in the log, and reports `problem` as the reason. */
+  stopReading(problem: string): void {
+    this.#reader.halt(problem)
+    this.#waiters.resolve((isDone) => isDone())
+  }
+
   /** Sets whether an idle consumer keeps the process alive. */
   keepAlive(keepsAlive: boolean): void {
     if (keepsAlive) this.#reader.follower.ref()

@@ -17,6 +17,7 @@ export class LogReader {
   readonly #durability: DeliveryDurability | undefined
   readonly #confirming: Task
   #isLive = false
+  #haltReason: string | undefined
   /** The head of the log when the consumer last fell behind. */
   #catchUpTo: number | undefined
   #onRoom: (() => void) | undefined
@@ -33,12 +34,18 @@ export class LogReader {
 
   /** Whether it has reached the end of the log. */
   get isLive(): boolean {
-    return this.#isLive && this.follower.isConnected
+    return this.#isLive && this.follower.isConnected && this.#haltReason === undefined
   }
 
-  /** Why it is waiting for the bucket. */
+  /** Why it was halted, or is waiting for the bucket. */
   get problem(): string | undefined {
-    return this.#confirming.status
+    return this.#haltReason ?? this.#confirming.status
+  }
+
+  /** Stops reading without ending the consumer. */
+  halt(reason: string): void {
+    this.#haltReason = reason
+    this.follower.close()
   }
 
   close(): void {
@@ -73,6 +80,7 @@ export class LogReader {
       }
       if (this.#isLive && schedule.windowKeys.size === 0) consumer.retries.noteEpoch()
       const batch = await this.follower.next()
+      if (batch === undefined && this.#haltReason !== undefined) return
       const last = batch?.events.at(-1)
       if (last !== undefined && bucketDurability(context).appliesToDelivery(this.#durability)) {
         this.#isLive = false

@@ -28,6 +28,9 @@ export interface Convert {
 
 type Aliases = ReadonlyMap<string, readonly (readonly string[])[]>
 
+/** Whether a filter comes from this process, or from the store, where it serves all programs. */
+export type FilterOrigin = 'own' | 'stored'
+
 export class KnownConversions {
   /** The options `formerly` and `upcast`. */
   readonly own: Conversion | undefined
@@ -41,7 +44,7 @@ export class KnownConversions {
   readonly #listeners = new Set<() => void>()
   #given: ConversionRecord
   #stored = NO_CONVERSIONS
-  #written: readonly WrittenField[] = []
+  #written: Record<FilterOrigin, readonly WrittenField[]> = { own: [], stored: [] }
   /** For each name of a renamed field, all its names in the order in which they count. The name itself comes first. */
   #names: NamesByFact = new Map()
   readonly #ownNames: NamesByFact
@@ -77,7 +80,7 @@ export class KnownConversions {
 
   /** Whether any field is renamed, or written by an upcast. */
   get hasAny(): boolean {
-    return this.#written.length + this.#names.size > 0
+    return this.#written.own.length + this.#names.size > 0
   }
 
   /** The facts that have renamed fields. */
@@ -105,8 +108,12 @@ export class KnownConversions {
   }
 
   /** Whether an upcast may write a field in a fact that `admits` accepts. */
-  isWritten(field: string, admits: (fact: string) => boolean): boolean {
-    return this.#written.some(
+  isWritten(
+    field: string,
+    admits: (fact: string) => boolean,
+    origin: FilterOrigin = 'own',
+  ): boolean {
+    return this.#written[origin].some(
       ([fact, name]) => (name === null || name === field) && (fact === null || admits(fact)),
     )
   }
@@ -117,11 +124,13 @@ export class KnownConversions {
     filters: readonly CheckedFilter[],
     argument: string,
     advice: string,
+    origin: FilterOrigin,
   ): void {
-    if (!this.isWritten(field, (fact) => filters.some((one) => admitsFact(one, fact)))) return
+    const admits = (fact: string) => filters.some((one) => admitsFact(one, fact))
+    if (!this.isWritten(field, admits, origin)) return
     throw invalidArgument(
       argument,
-      this.own?.writes === undefined
+      this.own?.writes === undefined || !this.isWritten(field, admits)
         ? `is among the upcast.writes of a program of this store, but ${advice}. If no program writes it any more, call store.forgetConversions() once`
         : `is among upcast.writes, but ${advice}. If the field was only renamed, write formerly: { registered: { email: 'mail' } } instead of converting it`,
     )
@@ -129,23 +138,30 @@ export class KnownConversions {
 
   /** Refuses the filters of a rule or consumer that was stored before an upcast began to write one of their fields. */
   checkStored(filters: readonly CheckedFilter[], argument: string): void {
-    for (const filter of filters) this.#refuseWrittenIn(filter, argument, OUTDATED)
+    for (const filter of filters) this.#refuseWrittenIn(filter, argument, 'stored')
   }
 
-  #refuseWrittenIn(filter: CheckedFilter, argument: string, advice: string): void {
+  #refuseWrittenIn(filter: CheckedFilter, argument: string, origin: FilterOrigin): void {
     if (isOfFormerName(filter)) return
+    const advice = origin === 'own' ? UNFILTERABLE : OUTDATED
     for (const name in filter.payload)
-      if (this.isWritten(name, (fact) => admitsFact(filter, fact)))
-        this.refuseWritten(name, [filter], memberPath(`${argument}.payload`, [name]), advice)
+      if (this.isWritten(name, (fact) => admitsFact(filter, fact), origin))
+        this.refuseWritten(
+          name,
+          [filter],
+          memberPath(`${argument}.payload`, [name]),
+          advice,
+          origin,
+        )
   }
 
   /** Refuses a program's filters if they test a field that an upcast writes, or a name that the program never reads. */
   check(filters: readonly CheckedFilter[], argument: string, declared?: DeclaredNames): void {
-    if (this.#written.length + this.#ownNames.size === 0) return
+    if (this.#written.own.length + this.#ownNames.size === 0) return
     for (const filter of filters) {
       const { payload } = filter
       if (payload === undefined || isOfFormerName(filter)) continue
-      this.#refuseWrittenIn(filter, argument, UNFILTERABLE)
+      this.#refuseWrittenIn(filter, argument, 'own')
       for (const [fact, fields] of this.#ownNames) {
         for (const [field, names] of fields) {
           const former = names.find((name) => name !== field && Object.hasOwn(payload, name))
@@ -177,7 +193,10 @@ export class KnownConversions {
     const { renamed, written } = withProgram(this.#stored, this.#given)
     const writtenBefore = stringifyJson(this.#written)
     // A program that has an upcast knows best what it reads.
-    this.#written = own?.writes === undefined ? written : this.#given.written
+    this.#written = {
+      own: own?.writes === undefined ? written : this.#given.written,
+      stored: written,
+    }
     const names = new Map<string, Map<string, readonly string[]>>()
     const aliases = new Map<string, (readonly string[])[]>()
     const allNames = new Map<string, (readonly string[])[]>()
