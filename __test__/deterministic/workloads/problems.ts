@@ -1,6 +1,7 @@
 // Faults that last, one after another. While one keeps work from progressing, no machine's list of problems is ever
 // empty. Soon after it has ended, all are.
 import type { Projection, Store } from '../../../index.js'
+import { TIMEOUTS } from '../../../src/core/loop/timeouts.js'
 import type { Machine, Mode } from '../machines.js'
 import { chance, pick } from '../random.js'
 import { fail, inside, note, sim, sleep } from '../scheduler.js'
@@ -13,6 +14,8 @@ interface Fault {
   readonly name: string
   /** How long it may take until every machine lists something. */
   readonly noticedMs: number
+  /** How long it must stay listed, from its start, if the store then resolves it by itself. */
+  readonly listedMs?: number
   /** Starts the fault, which lasts until the returned function is called, or until the given time. */
   begin(until: number): Promise<(() => unknown) | undefined>
   /** A machine that cannot answer meanwhile. */
@@ -106,12 +109,15 @@ export async function problems(mode: Mode): Promise<void> {
       },
     },
   ]
+  // A node is removed once it is away and has not reported for `keepMs`. Its last report is older than the fault.
+  const removedMs = Math.max(world.deployment.home?.keepMs ?? Infinity, TIMEOUTS.nodeAway)
   if (mode !== 'embedded')
     faults.push({
       name: `${victim.name} is frozen`,
       // A call waits for the nodes that have been quiet for three seconds.
       noticedMs: mode === 'nodes' ? 4000 : 20_000,
       frozen: victim,
+      listedMs: mode === 'nodes' ? removedMs - TIMEOUTS.report : Infinity,
       async begin(until) {
         victim.process.frozenUntil = until
         return undefined
@@ -123,15 +129,16 @@ export async function problems(mode: Mode): Promise<void> {
       journalFault('the journal refuses writes', { isReadOnly: true }),
     )
 
-  for (const { name, noticedMs, begin, frozen } of [pick(faults), pick(faults)]) {
+  for (const { name, noticedMs, listedMs = Infinity, begin, frozen } of [pick(faults), pick(faults)]) {
     note(name)
     const until = sim.now + noticedMs + WATCHED_MS
+    const listedUntil = Math.min(until, sim.now + listedMs)
     const end = await begin(until)
     await sleep(noticedMs)
     const watch = async (machine: Machine): Promise<void> => {
       for (; sim.now < until; await sleep(300)) {
         const listed = await world.check('problems', (store) => store.problems(), machine)
-        if (listed.length === 0 && sim.now < until)
+        if (listed.length === 0 && sim.now < listedUntil)
           fail(`no problem is listed while ${name.replace(/node\d/, 'a node')}`, machine.name)
       }
     }
