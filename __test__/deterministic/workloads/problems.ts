@@ -129,7 +129,10 @@ export async function problems(mode: Mode): Promise<void> {
       journalFault('the journal refuses writes', { isReadOnly: true }),
     )
 
-  for (const { name, noticedMs, listedMs = Infinity, begin, frozen } of [pick(faults), pick(faults)]) {
+  for (const { name, noticedMs, listedMs = Infinity, begin, frozen } of [
+    pick(faults),
+    pick(faults),
+  ]) {
     note(name)
     const until = sim.now + noticedMs + WATCHED_MS
     const listedUntil = Math.min(until, sim.now + listedMs)
